@@ -44,6 +44,16 @@ def test_watch(ranch: Ranch, phext: str) -> None:
     assert next(ranch.watch(since=first)).path == "elsewhere"
 
 
+def test_a_watch_covers_the_phext_that_reads_use(ranch: Ranch, phext: str) -> None:
+    since = ranch.write(phext, "hay") - 1
+    with Ranch() as default:
+        default.write(phext, "oats")
+        assert next(default.watch(phext, since=since)).phext == "index"
+        assert next(default.watch(phext, since=since, phext="*")).phext == phext
+        assert [hit.phext for hit in ranch.search("oats", pattern=phext, phext="*")] == ["index"]
+        default.delete(phext)
+
+
 @pytest.mark.anyio
 async def test_asynchronous_watch(phext: str) -> None:
     async with AsyncRanch(phext=phext) as ranch:

@@ -105,6 +105,7 @@ def test_a_watch_resumes_after_the_last_event() -> None:
     assert first == Change(3, "write", "notes", "a/b", 5, MODIFIED, text)
     assert (second.revision, ready) == (9, [4])
     assert server.received[0].params == {
+        "p": "index",
         "in": "notes/",
         "from": "0",
         "texts": "true",

@@ -47,3 +47,24 @@ async def test_an_empty_scope_is_not_the_whole_tenant() -> None:
         assert (key.role, key.scope, key.expires_at) == ("ro", None, end)
         assert key.id in [one.id for one in await admin.keys("demo")]
         assert await admin.revoke_key("demo", key.id)
+
+
+@pytest.mark.anyio
+async def test_child_keys_need_no_admin_key(ranch: Ranch, phext: str) -> None:
+    scope = [Rule("a/", phext)]
+    child, again = (
+        ranch.add_child_key(phext, scope=scope, manages_keys=True, idempotency_key=phext)
+        for _ in range(2)
+    )
+    assert child == again
+    async with AsyncRanch(key=child.secret, phext=phext) as agent:
+        await agent.write("a/b", "hay")
+        with pytest.raises(OutOfScopeError):
+            await agent.write("b", "hay")
+        reader = await agent.add_child_key(f"{phext}-reader", role="ro")
+        assert (reader.parent, reader.manages_keys, child.manages_keys) == (child.id, False, True)
+        assert [key.id for key in await agent.child_keys()] == [reader.id]
+    with Ranch(key=reader.secret, phext=phext) as limited:
+        assert [entry.text for entry in limited.snapshot(texts=True).entries] == ["hay"]
+    assert ranch.revoke_child_key(child.id)
+    assert not ranch.revoke_child_key(reader.id)

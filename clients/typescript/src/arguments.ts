@@ -2,9 +2,11 @@
 // value may be an unset variable, so neither may select a default.
 
 /** The options that name something. They may be absent, but not null or blank. */
-const NAMING = ['url', 'key', 'context', 'phext', 'toPhext', 'at', 'until'];
+const NAMING = ['url', 'key', 'context', 'phext', 'toPhext', 'at', 'until', 'idempotencyKey'];
 /** The options whose absence widens a change, so that null must not stand for it. */
 const LIMITING = ['by', 'dryRun', 'ifRevision'];
+/** What a header carries unchanged. */
+const IDEMPOTENCY_KEY = /^(?! )[ -~]{1,255}(?<! )$/;
 
 /** Returns a value unless it is null or blank. */
 export function named<T>(what: string, value: T): T {
@@ -29,7 +31,14 @@ export function checkOptions<T extends object, const Name extends string>(
       throw new TypeError(`unknown option "${name}"; there are: ${known.join(', ')}`);
     }
     if (NAMING.includes(name) || (value === null && LIMITING.includes(name))) named(name, value);
+    if (name === 'idempotencyKey' && value !== undefined) checkKey(value);
   }
+}
+
+function checkKey(key: unknown): void {
+  if (typeof key === 'string' && IDEMPOTENCY_KEY.test(key)) return;
+  const rule = 'up to 255 printable ASCII characters, without a space at either end';
+  throw new TypeError(`idempotencyKey must be ${rule}`);
 }
 
 /** Returns a string, or decodes UTF-8. `fetch` would send an object as `[object Object]`. */

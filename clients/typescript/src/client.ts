@@ -1,10 +1,22 @@
 // The client.
 
+/// <reference lib="esnext.disposable" preserve="true" />
+
 import { checkedText, checkOptions } from './arguments.js';
 import { type ConnectionSettings, connection } from './connection.js';
-import { type Answer, ChangedError, documentOf, RanchError } from './errors.js';
+import { type Answer, ChangedError, documentOf, GoneError, RanchError } from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
-import { type Key, type KeyJson, type KeyOptions, keyOf, keyRequest, keysPath } from './keys.js';
+import {
+  CHILDREN,
+  type ChildKeyOptions,
+  type Key,
+  type KeyJson,
+  type KeyOptions,
+  keyOf,
+  keyRequest,
+  keysPath,
+} from './keys.js';
+import { children, type Listed, toEntry, withTexts } from './listings.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
 import {
   attributes,
@@ -14,12 +26,12 @@ import {
   properties,
   revision,
 } from './metadata.js';
+import { HISTORY, LIST, Pages, SEARCH } from './pages.js';
 import { hex } from './parts.js';
 import { encode } from './paths.js';
 import type {
   Batch,
   HistoryResult,
-  ListResult,
   PhextsResult,
   SearchResult,
   Watch,
@@ -39,12 +51,14 @@ import type {
   At,
   Attributes,
   Change,
+  Child,
   Difference,
   Download,
   Entry,
   Erasure,
   Expiry,
   Hit,
+  Idempotency,
   Meaning,
   MoveOptions,
   OnBytes,
@@ -56,18 +70,16 @@ import type {
   Report,
   Result,
   Scroll,
+  Snapshot,
   StoredFile,
   TransferOptions,
   Usage,
   Version,
 } from './types.js';
 
-const LIST_PAGE = 1_000;
-const SEARCH_PAGE = 100;
+const DEFAULT_PHEXT = 'index';
 /** A longer question is sent in the body, because proxies limit the length of URLs. */
 const QUESTION_URL_LENGTH_MAX = 500;
-/** A search that ran out of time may need several requests for one page. */
-const EMPTY_PAGES_MAX = 10;
 /** With longer pauses, an edit hardly succeeds while others change the scroll all the time. */
 const EDIT_PAUSE_MS_MAX = 100;
 /** The server sends a bookmark every 10 s, so a longer silence is a broken connection. */
@@ -80,12 +92,15 @@ const POLL_MS = 1_000;
 
 // The names of options that several methods share.
 const COMMON = ['phext', 'signal'] as const;
+const CHANGE = [...COMMON, 'idempotencyKey'] as const;
 const READ = [...COMMON, 'at', 'stale'] as const;
 const WRITE = ['ifRevision', 'ttlS', 'keepTtl'] as const;
 const CONTENTS = [...WRITE, 'mediaType', 'mtime', 'executable'] as const;
-const FILE = [...COMMON, ...CONTENTS] as const;
-const RANGE = [...COMMON, 'dryRun', 'onProgress'] as const;
+const FILE = [...CHANGE, ...CONTENTS] as const;
+const RANGE = [...CHANGE, 'dryRun', 'onProgress'] as const;
 const TRANSFER = [...RANGE, 'toPhext', 'overwrite'] as const;
+const KEY_CHANGE = ['signal', 'idempotencyKey'] as const;
+const KEY = [...KEY_CHANGE, 'role', 'scope', 'expiresAt', 'erasesHistory', 'managesKeys'] as const;
 
 /** Settings of a client. */
 export interface Settings extends ConnectionSettings {
@@ -106,8 +121,24 @@ export interface Condition {
   ifRevision?: number;
 }
 
-type FileOptions = Options & Condition & Expiry & Attributes & { mediaType?: string };
+type ChangeOptions = Options & Idempotency;
+type KeyChangeOptions = Omit<ChangeOptions, 'phext'>;
+type FileOptions = ChangeOptions & Condition & Expiry & Attributes & { mediaType?: string };
 type ReadOptions = Options & { at?: At; stale?: boolean };
+type ListOptions = Options & {
+  limit?: number;
+  after?: string;
+  at?: At;
+  deleted?: boolean;
+  hashes?: boolean;
+  texts?: boolean;
+};
+type WatchOptions = Options & {
+  since?: number | string;
+  texts?: boolean;
+  every?: boolean;
+  onReady?: (revision: number) => void;
+};
 
 /** A connection to a ranch with the key of a tenant. */
 export class Ranch {
@@ -122,6 +153,15 @@ export class Ranch {
     }
     this.#transport = new Transport(connection(settings), timeout, patience);
     this.#phext = settings.phext;
+  }
+
+  /** Ends the client's watches without an error, and refuses further requests. */
+  close(): void {
+    this.#transport.close();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 
   /**
@@ -149,9 +189,9 @@ export class Ranch {
   async write(
     path: string,
     text: string,
-    options: Options & Condition & Expiry = {},
+    options: ChangeOptions & Condition & Expiry = {},
   ): Promise<number> {
-    checkOptions(options, [...COMMON, ...WRITE]);
+    checkOptions(options, [...CHANGE, ...WRITE]);
     const body = (text as unknown) instanceof Blob ? text : checkedText(text);
     const request = this.#request('PUT', `write/${encode(path)}`, options, expiry(options));
     const headers = { ...condition(options), 'Content-Type': 'text/plain; charset=utf-8' };
@@ -167,9 +207,9 @@ export class Ranch {
     path: string,
     text: string,
     base: number,
-    options: Options = {},
+    options: ChangeOptions = {},
   ): Promise<Pick<Scroll, 'path' | 'text' | 'revision'>> {
-    checkOptions(options, COMMON);
+    checkOptions(options, CHANGE);
     const body = checkedText(text);
     // As a string, a missing base is rejected. It must not make the write unconditional.
     const more = { merge_base: String(base), keep_ttl: true };
@@ -178,7 +218,8 @@ export class Ranch {
     const answer = await this.#once({ ...request, headers, body }, options);
     if (!answer.headers.has('x-ranch-merged'))
       return { path, text: body, revision: revision(answer) };
-    return (await this.read(path, options)) ?? { path, text: '', revision: 0 };
+    const { phext, signal } = options;
+    return (await this.read(path, { phext, signal })) ?? { path, text: '', revision: 0 };
   }
 
   /**
@@ -247,9 +288,9 @@ export class Ranch {
   async append(
     path: string,
     text: string,
-    options: Options & Expiry & { newLine?: boolean } = {},
+    options: ChangeOptions & Expiry & { newLine?: boolean } = {},
   ): Promise<number> {
-    checkOptions(options, [...COMMON, 'ttlS', 'keepTtl', 'newLine']);
+    checkOptions(options, [...CHANGE, 'ttlS', 'keepTtl', 'newLine']);
     const { ttlS, keepTtl, newLine, ...rest } = options;
     // `insert` replaces the scroll for tenants with the profile `memory`.
     const [result] = await this.batch([{ op: 'append', path, text, ttlS, keepTtl, newLine }], rest);
@@ -257,12 +298,17 @@ export class Ranch {
   }
 
   /** Lets a scroll expire in `ttlS` seconds, or never with 0. Returns whether there is one. */
-  async touch(path: string, ttlS: number, options: Options & Condition = {}): Promise<boolean> {
-    checkOptions(options, [...COMMON, 'ifRevision']);
+  async touch(
+    path: string,
+    ttlS: number,
+    options: ChangeOptions & Condition = {},
+  ): Promise<boolean> {
+    checkOptions(options, [...CHANGE, 'ifRevision']);
     const request = this.#request('POST', `touch/${encode(path)}`, options, { ttl_s: ttlS });
     const headers = condition(options);
     const touch = { ...request, headers, isWrite: true };
-    const answer = await this.#transport.unless('no-scroll', touch, options.signal);
+    const sent = options.idempotencyKey ? withIdempotencyKey(touch, options) : touch;
+    const answer = await this.#transport.unless('no-scroll', sent, options.signal);
     if (answer) revision(answer);
     return answer !== null;
   }
@@ -317,8 +363,8 @@ export class Ranch {
   }
 
   /** Deletes a scroll. Returns whether there was one. */
-  async delete(path: string, options: Options & Condition = {}): Promise<boolean> {
-    checkOptions(options, [...COMMON, 'ifRevision']);
+  async delete(path: string, options: ChangeOptions & Condition = {}): Promise<boolean> {
+    checkOptions(options, [...CHANGE, 'ifRevision']);
     const request = this.#request('DELETE', `delete/${encode(path)}`, options);
     const answer = await this.#once({ ...request, headers: condition(options) }, options);
     revision(answer);
@@ -330,34 +376,53 @@ export class Ranch {
    * Lists scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates. The list
    * begins behind the path `after`, which need not have a scroll. `at` lists the scrolls as they
    * were. `deleted` lists deleted scrolls with their last revisions, since `at` if given. `hashes`
-   * also computes the hashes that the server does not know yet.
+   * also computes the hashes that the server does not know yet. `texts` adds the `text` of each
+   * scroll that is not a file.
    */
-  list(
-    pattern = '',
-    options: Options & {
-      limit?: number;
-      after?: string;
-      at?: At;
-      deleted?: boolean;
-      hashes?: boolean;
-    } = {},
-  ): AsyncGenerator<Entry> {
-    checkOptions(options, [...COMMON, 'limit', 'after', 'at', 'deleted', 'hashes']);
-    const path = pattern ? `list/${encode(pattern)}` : 'list';
-    const convert = (item: Required<ListResult>) => ({
-      path: item.coordinate,
-      size: item.size,
-      revision: item.revision,
-      modified: new Date(item.modified),
-      ...(item.ttl_s && { ttlS: item.ttl_s }),
-      ...mediaType(item.media_type),
-      ...attributes(item),
-    });
-    const deleted = options.deleted || undefined;
-    const at = moment(options.at ?? (deleted && 0));
-    const more = { after: options.after, at, deleted, hashes: options.hashes || undefined };
-    const request = this.#request('GET', path, options, more);
-    return this.#pages(request, LIST_PAGE, options, convert);
+  list(pattern = '', options: ListOptions = {}): AsyncGenerator<Entry> {
+    checkOptions(options, [...COMMON, 'limit', 'after', 'at', 'deleted', 'hashes', 'texts']);
+    if (options.deleted && options.texts) {
+      throw new TypeError('deleted scrolls have no texts: use `read` with `at` instead');
+    }
+    const pages = this.#list(pattern, options);
+    return options.texts ? withTexts(this, pages, options) : pages.each(toEntry);
+  }
+
+  /**
+   * Lists one level: the scrolls and subfolders in a folder, or at the top of the phext. `folder` is
+   * a name, in which no character is a wildcard.
+   */
+  async listFolder(folder = '', options: Options & { at?: At } = {}): Promise<Child[]> {
+    checkOptions(options, [...COMMON, 'at']);
+    const name = folder.replace(/^\.\//, '').replace(/^\/+|\/+$/g, '');
+    // The mark would hide named coordinates, so only a name with a wildcard gets it.
+    const pattern = name && `${name.includes('*') ? './' : ''}${name}/`;
+    // An age moves on between pages, and only a plain list names its revision.
+    const pinned = this.#list(pattern, { ...options, limit: 1 });
+    if (pinned.at !== undefined) await Array.fromAsync(pinned);
+    // With all nine components, each numeric coordinate is a group.
+    return children(this.#list(pattern, { ...options, at: pinned.at }, 9));
+  }
+
+  /**
+   * Lists scrolls at one `revision`. A watch `since` that revision misses no later change. If the
+   * history cannot keep what is replaced meanwhile, entries may be newer than the revision, and the
+   * watch repeats these changes. The arguments are those of `list`.
+   */
+  async snapshot(pattern = '', options: Options & { texts?: boolean } = {}): Promise<Snapshot> {
+    checkOptions(options, [...COMMON, 'texts']);
+    // A poll without a start has no changes.
+    const poll = this.#watchRequest(pattern, options, { wait: 0 });
+    const answer = await this.#transport.success(poll, options.signal);
+    const { revision }: Watch = documentOf(answer, 'revision');
+    const entries = (at?: number) => Array.fromAsync(this.list(pattern, { ...options, at }));
+    try {
+      return { revision, entries: await entries(revision) };
+    } catch (error) {
+      if (!(error instanceof GoneError)) throw error;
+      // The history lacks a version that was just replaced. The watch still misses nothing.
+      return { revision, entries: await entries() };
+    }
   }
 
   /**
@@ -368,9 +433,9 @@ export class Ranch {
    */
   async batch(
     ops: Op[],
-    options: Options & { atomic?: boolean; at?: At; files?: boolean } = {},
+    options: ChangeOptions & { atomic?: boolean; at?: At; files?: boolean } = {},
   ): Promise<Result[]> {
-    checkOptions(options, [...COMMON, 'atomic', 'at', 'files']);
+    checkOptions(options, [...CHANGE, 'atomic', 'at', 'files']);
     const { atomic = true, signal } = options;
     for (const op of ops)
       checkOptions(op, ['op', 'path', 'phext', 'text', 'data', 'newLine', ...CONTENTS]);
@@ -409,9 +474,9 @@ export class Ranch {
   }
 
   /**
-   * Searches the texts of one phext, or of all. `query` consists of words, `"phrases"`, `-exclusions`
-   * and `beginnings*`, or is a regular expression with `regex`. Case and accents only count with
-   * `case`. `limit` is 20 by default.
+   * Searches the texts of one phext. With `*`, or if the client has none, searches all. `query`
+   * consists of words, `"phrases"`, `-exclusions` and `beginnings*`, or is a regular expression with
+   * `regex`. Case and accents only count with `case`. `limit` is 20 by default.
    *
    * With `match: 'any'`, `query` is plain text such as a question, and any form of any word matches.
    * `'auto'` returns the results of `'all'` first, then those of `'any'`. With `prefix`, the last
@@ -459,6 +524,7 @@ export class Ranch {
     const match = options.match === 'all' ? undefined : options.match;
     const isPosted = match && !options.regex && query.length > QUESTION_URL_LENGTH_MAX;
     const request = this.#request(isPosted ? 'POST' : 'GET', 'search', options, {
+      p: unlessAll(this.#p(options)),
       [options.regex ? 're' : 'q']: isPosted ? undefined : query,
       match,
       language: options.language,
@@ -486,7 +552,10 @@ export class Ranch {
       ...(item.passage && { passage: item.passage }),
       ...(item.similarity !== undefined && { similarity: item.similarity }),
     });
-    return this.#pages(request, SEARCH_PAGE, { limit: 20, ...options }, convert);
+    return new Pages<SearchResult>(this.#transport, request, SEARCH, {
+      limit: 20,
+      ...options,
+    }).each(convert);
   }
 
   /**
@@ -494,69 +563,16 @@ export class Ranch {
    * they are complete, `onReady` is called with the revision. The watch reconnects by itself until
    * `signal` ends it. It delivers the latest change of each scroll, and all changes with `every`.
    * Throws a `GoneError` if changes since the revision may be missing: begin again with 0.
+   * Closing the client ends the watch without an error.
+   *
+   * A watch covers the same phext as `read`. The phext `*` stands for all.
    */
-  async *watch(
-    pattern = '',
-    options: Options & {
-      since?: number | string;
-      texts?: boolean;
-      every?: boolean;
-      onReady?: (revision: number) => void;
-    } = {},
-  ): AsyncGenerator<Change> {
+  watch(pattern = '', options: WatchOptions = {}): AsyncGenerator<Change> {
     checkOptions(options, [...COMMON, 'since', 'texts', 'every', 'onReady']);
-    const retry = new Retry(this.#transport.patience);
-    let { since, onReady } = options;
-    for (;;) {
-      const request = this.#request('GET', 'watch', options, {
-        in: pattern || undefined,
-        from: since,
-        texts: options.texts || undefined,
-        every: options.every || undefined,
-      });
-      const release = this.#transport.holdConnection();
-      if (!release) {
-        const poll = { ...request, params: { ...request.params, wait: 0 } };
-        const reply = await this.#transport.attempt(poll, options.signal);
-        if (isSuccess(reply)) {
-          const { changes, revision }: Watch = documentOf(reply, 'changes');
-          retry.succeeded();
-          yield* changes.map(toChange);
-          onReady?.(revision);
-          [since, onReady] = [revision, undefined];
-        }
-        await sleep(isSuccess(reply) ? POLL_MS : retry.pause(reply), options.signal);
-        continue;
-      }
-      const headers = { Accept: 'text/event-stream' };
-      const stream = this.#transport.stream(
-        { ...request, headers },
-        SILENCE_MS_MAX,
-        options.signal,
-      );
-      const parser = new EventParser();
-      try {
-        let next = await stream.next();
-        for (; !next.done; next = await stream.next()) {
-          for (const event of parser.receive(next.value)) {
-            // A proxy may answer in place of a router, with a stream that has no events.
-            if (event.name) retry.succeeded();
-            const data = parse(event);
-            since = data.cursor ?? data.revision ?? since;
-            if (event.name === 'change') yield toChange(data);
-            if (event.name === 'ready') {
-              onReady?.(data.revision ?? 0);
-              // A watch that resumes is not ready a second time.
-              onReady = undefined;
-            }
-          }
-        }
-        await sleep(retry.pause(next.value), options.signal);
-      } finally {
-        release();
-        await stream.return(undefined as never);
-      }
-    }
+    const { closed } = this.#transport;
+    closed.throwIfAborted();
+    const signal = AbortSignal.any(options.signal ? [options.signal, closed] : [closed]);
+    return untilClosed(this.#follow(pattern, { ...options, signal }), closed);
   }
 
   /** Lists the versions of a scroll, newest first, for `read` and `restore`. */
@@ -576,12 +592,12 @@ export class Ranch {
       ...attributes(item),
       ...(item.dropped && { dropped: true }),
     });
-    return this.#pages(request, SEARCH_PAGE, options, convert);
+    return new Pages<HistoryResult>(this.#transport, request, HISTORY, options).each(convert);
   }
 
   /** Writes the version that a scroll had at a revision or time again. Returns the new revision. */
-  async restore(path: string, at: At, options: Options = {}): Promise<number> {
-    checkOptions(options, COMMON);
+  async restore(path: string, at: At, options: ChangeOptions = {}): Promise<number> {
+    checkOptions(options, CHANGE);
     const more = { at: moment(at) };
     const request = this.#request('POST', `restore/${encode(path)}`, options, more);
     return revision(await this.#once(request, options));
@@ -678,9 +694,9 @@ export class Ranch {
    */
   async eraseVersions(
     path: string,
-    options: Options & { recursive?: boolean } = {},
+    options: ChangeOptions & { recursive?: boolean } = {},
   ): Promise<Report> {
-    checkOptions(options, [...COMMON, 'recursive']);
+    checkOptions(options, [...CHANGE, 'recursive']);
     const more = { recursive: options.recursive };
     return this.#range('DELETE', `history/${encode(path)}`, options, more);
   }
@@ -688,7 +704,7 @@ export class Ranch {
   /** Erases as `eraseVersions` does, and returns only the number of versions. */
   async eraseHistory(
     path: string,
-    options: Options & { recursive?: boolean } = {},
+    options: ChangeOptions & { recursive?: boolean } = {},
   ): Promise<number> {
     return (await this.eraseVersions(path, options)).scrolls;
   }
@@ -705,7 +721,8 @@ export class Ranch {
     checkOptions(options, [...COMMON, 'until', 'by']);
     const path = pattern ? `diff/${encode(pattern)}` : 'diff';
     const more = { at: moment(at), until: moment(options.until), by: options.by };
-    return this.#pages(this.#request('GET', path, options, more), LIST_PAGE, options, toDifference);
+    const request = this.#request('GET', path, options, more);
+    return new Pages(this.#transport, request, LIST, options).each(toDifference);
   }
 
   /** Lists the phexts of the tenant. */
@@ -718,7 +735,8 @@ export class Ranch {
       revision: item.revision,
       modified: new Date(item.modified),
     });
-    return this.#pages({ method: 'GET', path: 'phexts' }, LIST_PAGE, options, convert);
+    const request = { method: 'GET', path: 'phexts' };
+    return new Pages<PhextsResult>(this.#transport, request, LIST, options).each(convert);
   }
 
   /** Returns the storage of the tenant, and how far back its history is complete. */
@@ -744,37 +762,134 @@ export class Ranch {
   /** Creates a key of a tenant, and returns it with its secret. The client needs an admin key. */
   async addKey(
     tenant: string,
-    options: KeyOptions & Pick<Options, 'signal'> = {},
+    options: KeyOptions & KeyChangeOptions = {},
   ): Promise<Key & { secret: string }> {
-    checkOptions(options, ['signal', 'role', 'scope', 'label', 'expiresAt', 'erasesHistory']);
-    const body = keyRequest(options);
-    const request = withIdempotencyKey({ method: 'POST', path: keysPath(tenant), body });
-    const key = documentOf(await this.#transport.success(request, options.signal), 'api_key');
-    return { ...keyOf(key), secret: key.api_key };
+    checkOptions(options, [...KEY, 'label']);
+    return this.#addKey(keysPath(tenant), options);
   }
 
   /** Lists the keys of a tenant. The client needs an admin key. */
   async keys(tenant: string, options: Pick<Options, 'signal'> = {}): Promise<Key[]> {
+    return this.#keys(keysPath(tenant), options);
+  }
+
+  /** Revokes a key, and returns whether the tenant had it. The client needs an admin key. */
+  async revokeKey(tenant: string, keyId: string, options: KeyChangeOptions = {}): Promise<boolean> {
+    return this.#revokeKey(keysPath(tenant), keyId, options);
+  }
+
+  /**
+   * Creates a key with at most the access and lifetime of the client's key, and returns it with its
+   * secret. It needs no admin key.
+   */
+  async addChildKey(
+    label: string,
+    options: ChildKeyOptions & KeyChangeOptions = {},
+  ): Promise<Key & { secret: string }> {
+    checkOptions(options, KEY);
+    return this.#addKey(CHILDREN, { ...options, label });
+  }
+
+  /** Lists the descendants of the client's key. */
+  async childKeys(options: Pick<Options, 'signal'> = {}): Promise<Key[]> {
+    return this.#keys(CHILDREN, options);
+  }
+
+  /** Revokes a descendant of the client's key, and its own. Returns whether there was one. */
+  async revokeChildKey(keyId: string, options: KeyChangeOptions = {}): Promise<boolean> {
+    return this.#revokeKey(CHILDREN, keyId, options);
+  }
+
+  async #addKey(
+    path: string,
+    options: KeyOptions & KeyChangeOptions,
+  ): Promise<Key & { secret: string }> {
+    const answer = await this.#once({ method: 'POST', path, body: keyRequest(options) }, options);
+    const key = documentOf(answer, 'api_key');
+    return { ...keyOf(key), secret: key.api_key };
+  }
+
+  async #keys(path: string, options: Pick<Options, 'signal'>): Promise<Key[]> {
     checkOptions(options, ['signal']);
-    const { signal } = options;
-    const answer = await this.#transport.success({ method: 'GET', path: keysPath(tenant) }, signal);
+    const answer = await this.#transport.success({ method: 'GET', path }, options.signal);
     const keys: KeyJson[] = documentOf(answer, 'keys').keys;
     return keys.map(keyOf);
   }
 
-  /** Revokes a key, and returns whether the tenant had it. The client needs an admin key. */
-  async revokeKey(
-    tenant: string,
-    keyId: string,
-    options: Pick<Options, 'signal'> = {},
-  ): Promise<boolean> {
-    checkOptions(options, ['signal']);
-    const { signal } = options;
-    const path = `${keysPath(tenant)}/${encodeURIComponent(keyId)}`;
-    const request = withIdempotencyKey({ method: 'DELETE', path });
-    const answer = await this.#transport.unless('no-key', request, signal);
+  async #revokeKey(keys: string, keyId: string, options: KeyChangeOptions): Promise<boolean> {
+    checkOptions(options, KEY_CHANGE);
+    const path = `${keys}/${encodeURIComponent(keyId)}`;
+    const request = withIdempotencyKey({ method: 'DELETE', path }, options);
+    const answer = await this.#transport.unless('no-key', request, options.signal);
     if (answer) documentOf(answer, 'key_id');
     return answer !== null;
+  }
+
+  #list(pattern: string, options: ListOptions, group?: number): Pages<Listed> {
+    const path = pattern ? `list/${encode(pattern)}` : 'list';
+    const deleted = options.deleted || undefined;
+    const at = moment(options.at ?? (deleted && 0));
+    const more = { after: options.after, at, deleted, hashes: options.hashes || undefined, group };
+    return new Pages(this.#transport, this.#request('GET', path, options, more), LIST, options);
+  }
+
+  #watchRequest(pattern: string, options: Options, more: Request['params']): Request {
+    const p = unlessAll(this.#p(options) ?? DEFAULT_PHEXT);
+    return { method: 'GET', path: 'watch', params: { p, in: pattern || undefined, ...more } };
+  }
+
+  async *#follow(pattern: string, options: WatchOptions): AsyncGenerator<Change> {
+    const retry = new Retry(this.#transport.patience);
+    let { since, onReady } = options;
+    for (;;) {
+      const request = this.#watchRequest(pattern, options, {
+        from: since,
+        texts: options.texts || undefined,
+        every: options.every || undefined,
+      });
+      const release = this.#transport.holdConnection();
+      if (!release) {
+        const poll = { ...request, params: { ...request.params, wait: 0 } };
+        const reply = await this.#transport.attempt(poll, options.signal);
+        if (isSuccess(reply)) {
+          const { changes, revision }: Watch = documentOf(reply, 'changes');
+          retry.succeeded();
+          yield* changes.map(toChange);
+          onReady?.(revision);
+          [since, onReady] = [revision, undefined];
+        }
+        await sleep(isSuccess(reply) ? POLL_MS : retry.pause(reply), options.signal);
+        continue;
+      }
+      const headers = { Accept: 'text/event-stream' };
+      const stream = this.#transport.stream(
+        { ...request, headers },
+        SILENCE_MS_MAX,
+        options.signal,
+      );
+      const parser = new EventParser();
+      try {
+        let next = await stream.next();
+        for (; !next.done; next = await stream.next()) {
+          for (const event of parser.receive(next.value)) {
+            // A proxy may answer in place of a router, with a stream that has no events.
+            if (event.name) retry.succeeded();
+            const data = parse(event);
+            since = data.cursor ?? data.revision ?? since;
+            if (event.name === 'change') yield toChange(data);
+            if (event.name === 'ready') {
+              onReady?.(data.revision ?? 0);
+              // A watch that resumes is not ready a second time.
+              onReady = undefined;
+            }
+          }
+        }
+        await sleep(retry.pause(next.value), options.signal);
+      } finally {
+        release();
+        await stream.return(undefined as never);
+      }
+    }
   }
 
   #p(options: Options): string | undefined {
@@ -838,7 +953,7 @@ export class Ranch {
     more: Request['params'],
   ): Promise<Report> {
     const params = { ...more, dry_run: options.dryRun || undefined, progress: true };
-    const request = withIdempotencyKey(this.#request(method, path, options, params));
+    const request = withIdempotencyKey(this.#request(method, path, options, params), options);
     for (;;) {
       const asked = now();
       const answer = documentOf(await this.#transport.success(request, options.signal), 'done');
@@ -851,56 +966,36 @@ export class Ranch {
   }
 
   /** Sends a request that the server carries out only once, however often it arrives. */
-  #once(request: Request, { signal }: Options): Promise<Answer> {
-    return this.#transport.success(withIdempotencyKey(request), signal);
-  }
-
-  async *#pages<Item, T>(
-    request: Request,
-    page: number,
-    options: { limit?: number; signal?: AbortSignal; onMeaning?: (meaning: Meaning) => void },
-    convert: (item: Item) => T,
-  ): AsyncGenerator<T> {
-    const { limit = Number.POSITIVE_INFINITY, signal, onMeaning } = options;
-    let after = request.params?.after;
-    let left = limit;
-    let empty = 0;
-    let moments: Request['params'];
-    while (left > 0) {
-      const params = { ...request.params, ...moments, limit: Math.min(page, left), after };
-      const answer = await this.#transport.success({ ...request, params }, signal);
-      const body = documentOf(answer, 'results');
-      if (request.params?.at !== undefined) moments = pinned(answer, body);
-      if (body.meaning) onMeaning?.(body.meaning);
-      const { results, next }: { results: Item[]; next?: string | null } = body;
-      for (const item of results) yield convert(item);
-      if (next === null || next === undefined) return;
-      left -= results.length;
-      after = next;
-      empty = results.length ? 0 : empty + 1;
-      if (empty > EMPTY_PAGES_MAX) {
-        throw new RanchError('the search makes no progress: narrow it with `pattern` or `phext`');
-      }
-    }
+  #once(request: Request, options: ChangeOptions): Promise<Answer> {
+    return this.#transport.success(withIdempotencyKey(request, options), options.signal);
   }
 }
 
-function withIdempotencyKey(request: Request): Request {
-  const headers = { ...request.headers, 'Idempotency-Key': randomHex(16) };
+/** Ends without an error when the client is closed, even if further changes have arrived. */
+async function* untilClosed<T>(changes: AsyncGenerator<T>, closed: AbortSignal): AsyncGenerator<T> {
+  try {
+    for await (const change of changes) {
+      if (closed.aborted) return;
+      yield change;
+    }
+  } catch (error) {
+    if (error !== closed.reason) throw error;
+  }
+}
+
+/** Removes the phext `*`. Without a phext, a search or a watch covers all. */
+function unlessAll(phext: string | undefined): string | undefined {
+  return phext === '*' ? undefined : phext;
+}
+
+function withIdempotencyKey(request: Request, { idempotencyKey }: Idempotency): Request {
+  const headers = { ...request.headers, 'Idempotency-Key': idempotencyKey ?? randomHex(16) };
   return { ...request, headers, isWrite: true };
 }
 
 function randomHex(bytes: number): string {
   // `crypto.randomUUID` only exists on pages from HTTPS and localhost.
   return hex(crypto.getRandomValues(new Uint8Array(bytes)));
-}
-
-/** The revisions of a page of the past. Further pages are read at these, because an age moves on. */
-function pinned({ headers }: Answer, page: { at?: number; until?: number }): Request['params'] {
-  const at = page.at ?? headers.get('x-ranch-revision');
-  if (at === null)
-    throw new RanchError('the server is too old for this request: upgrade all nodes and routers');
-  return { at, until: page.until };
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: JSON of the server

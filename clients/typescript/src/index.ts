@@ -11,7 +11,7 @@ export {
   RanchError,
   UnavailableError,
 } from './errors.js';
-export type { Key, KeyOptions, Rule } from './keys.js';
+export type { ChildKeyOptions, Key, KeyOptions, Rule } from './keys.js';
 export type { Lock, LockOptions } from './lock.js';
 export { canonical, literal } from './paths.js';
 export type {
@@ -19,12 +19,14 @@ export type {
   Attributes,
   Cause,
   Change,
+  Child,
   Difference,
   Download,
   Entry,
   Erasure,
   Expiry,
   Hit,
+  Idempotency,
   Meaning,
   MoveOptions,
   OnBytes,
@@ -36,6 +38,7 @@ export type {
   Report,
   Result,
   Scroll,
+  Snapshot,
   StoredFile,
   TransferOptions,
   Usage,

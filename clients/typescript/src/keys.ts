@@ -20,6 +20,13 @@ export interface KeyOptions {
   expiresAt?: Date;
   /** An `rw` key may erase by default. With `false`, its changes can always be undone. */
   erasesHistory?: boolean;
+  /** Whether it may create child keys. By default, only an `rw` key without a scope may. */
+  managesKeys?: boolean;
+}
+
+/** The properties of a new child key. By default, it may neither erase history nor create keys. */
+export interface ChildKeyOptions extends Omit<KeyOptions, 'label'> {
+  role?: 'rw' | 'ro';
 }
 
 /** A key of a tenant, without its secret. */
@@ -27,6 +34,8 @@ export interface Key extends KeyOptions {
   id: string;
   role: 'rw' | 'ro' | 'metrics';
   created: Date;
+  /** The id of the key that has created a child key. */
+  parent?: string;
 }
 
 export interface KeyJson {
@@ -37,13 +46,19 @@ export interface KeyJson {
   expires_at: string | null;
   created: string;
   erases_history?: boolean;
+  manages_keys?: boolean;
+  parent?: string;
 }
+
+/** The path of the client's child keys. */
+export const CHILDREN = 'keys';
 
 export function keysPath(tenant: string): string {
   return `admin/tenants/${encodeURIComponent(tenant)}/keys`;
 }
 
-export function keyRequest({ role, scope, label, expiresAt, erasesHistory }: KeyOptions): string {
+export function keyRequest(options: KeyOptions): string {
+  const { role, scope, label, expiresAt, erasesHistory, managesKeys } = options;
   for (const rule of scope ?? []) checkOptions(rule, ['pattern', 'phext', 'role']);
   // The server refuses null, which must not become a key without a scope.
   const rules = scope
@@ -55,6 +70,7 @@ export function keyRequest({ role, scope, label, expiresAt, erasesHistory }: Key
     label,
     expires_at: expiresAt?.toISOString(),
     erases_history: erasesHistory,
+    manages_keys: managesKeys,
   });
 }
 
@@ -69,6 +85,8 @@ export function keyOf(key: KeyJson): Key {
     role: key.role,
     created: new Date(key.created),
     ...(key.erases_history && { erasesHistory: true }),
+    ...(key.manages_keys && { managesKeys: true }),
+    ...(key.parent && { parent: key.parent }),
     ...(scope && { scope }),
     ...(key.label && { label: key.label }),
     ...(key.expires_at && { expiresAt: new Date(key.expires_at) }),

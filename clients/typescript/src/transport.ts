@@ -237,8 +237,9 @@ export class Transport {
   readonly #key: string;
   readonly #headers: Record<string, string>;
   readonly #timeout: number;
-  /** The number of the last attempt of a write. */
-  #attempts = 0;
+  /** The number of the last attempt. */
+  #attempt = 0;
+  readonly #closing = new AbortController();
   readonly patience: number;
 
   constructor(connection: Connection, timeoutMs: number, patienceMs: number) {
@@ -248,6 +249,16 @@ export class Transport {
     this.#headers = { Accept: 'application/json', ...(key && { Authorization: `Bearer ${key}` }) };
     this.#timeout = timeoutMs;
     this.patience = patienceMs;
+  }
+
+  /** Is aborted when the client is closed. */
+  get closed(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Refuses further requests. */
+  close(): void {
+    this.#closing.abort(new Error('cannot send a request, because the client is closed'));
   }
 
   /** Reserves a connection for a watch or a long poll. */
@@ -303,6 +314,7 @@ export class Transport {
 
   /** Sends a request once, over the first route that connects. */
   async attempt(request: Request, signal: AbortSignal | undefined): Promise<Failure> {
+    this.closed.throwIfAborted();
     const failures = new Map<Route, Failure>();
     for (let [route] = this.#routers.routes(); ;) {
       const next = this.#next(route, await this.#attemptOn(route, request, signal), failures);
@@ -415,8 +427,10 @@ export class Transport {
     for (const [name, value] of Object.entries(request.params ?? {})) {
       if (value !== undefined) url.searchParams.set(name, String(value));
     }
-    // After a refusal, the server stops the earlier attempts, however late they arrive.
-    const attempt = request.isWrite ? { 'X-Ranch-Attempt': String(++this.#attempts) } : undefined;
+    // After a refusal, the server stops the attempts with lower numbers. These follow the clock,
+    // because another process may repeat the caller's idempotency key.
+    this.#attempt = Math.max(this.#attempt + 1, Date.now() * 1_000);
+    const attempt = request.isWrite ? { 'X-Ranch-Attempt': String(this.#attempt) } : undefined;
     const response = await route.send(url, {
       ...body,
       method: request.method,

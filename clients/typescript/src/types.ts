@@ -62,6 +62,24 @@ export interface Entry extends Attributes {
   mediaType?: string;
   /** The XXH3-128 of the contents in hexadecimal, if the server knows it. */
   hash?: string;
+  /** Given if the list asks for texts, except for a file. */
+  text?: string;
+}
+
+/** A scroll or a subfolder in a folder. */
+export interface Child {
+  /** A subfolder's path ends with a slash. */
+  path: string;
+  isFolder: boolean;
+  /** `scrolls` and `size` include everything below a subfolder. */
+  scrolls: number;
+  size: number;
+}
+
+/** A list, and the revision since which a watch delivers all later changes. */
+export interface Snapshot {
+  revision: number;
+  entries: Entry[];
 }
 
 /** A phext, which is a named set of scrolls. */
@@ -219,7 +237,7 @@ export interface Usage {
 }
 
 /** Options of operations on many scrolls. */
-export interface RangeOptions extends Options {
+export interface RangeOptions extends Options, Idempotency {
   /** Checks and counts, and changes nothing. */
   dryRun?: boolean;
   /** Called about every second while a large operation runs. */
@@ -300,4 +318,13 @@ export interface Options {
   phext?: string;
   /** Cancels the request. */
   signal?: AbortSignal;
+}
+
+/** An option of changes. */
+export interface Idempotency {
+  /**
+   * A change with the same key applies only once, even if another process repeats it. For at least
+   * ten minutes, a repetition gets the first result.
+   */
+  idempotencyKey?: string;
 }

@@ -27,9 +27,9 @@ test('every method refuses an unknown option', async () => {
   const methods = ranch as unknown as Record<string, (...given: unknown[]) => unknown>;
   for (const name of Object.getOwnPropertyNames(Ranch.prototype)) {
     const method = methods[name];
-    if (!method || name === 'constructor') continue;
+    if (!method || ['constructor', 'close'].includes(name)) continue;
     // `length` does not count the optional pattern.
-    const count = ['list', 'watch'].includes(name) ? 1 : method.length;
+    const count = ['list', 'listFolder', 'snapshot', 'watch'].includes(name) ? 1 : method.length;
     const call = async () => {
       const result = await method.call(ranch, ...Array(count).fill('a'), { dry_run: true });
       await (result as AsyncGenerator).next();

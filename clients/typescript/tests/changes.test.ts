@@ -62,3 +62,15 @@ test('phexts', async () => {
   const mine = (await collect(ranch.phexts())).find((found) => found.name === phext);
   assert.deepEqual([mine?.scrolls, mine?.size, mine?.revision], [1, 3, revision]);
 });
+
+test('a watch covers the phext that reads use', async () => {
+  const since = (await ranch.write(phext, 'hay')) - 1;
+  const plain = new Ranch();
+  await plain.write(phext, 'oats');
+  assert.equal((await plain.watch(phext, { since }).next()).value?.phext, 'index');
+  assert.equal((await plain.watch(phext, { since, phext: '*' }).next()).value?.phext, phext);
+  const [hit] = await collect(ranch.search('oats', { pattern: phext, phext: '*' }));
+  assert.equal(hit?.phext, 'index');
+  await plain.delete(phext);
+  plain.close();
+});

@@ -116,7 +116,13 @@ test('a watch resumes after the last event', async () => {
     text: 'hay\u2028oats\n',
   });
   assert.deepEqual([seen[1]?.revision, ready], [9, [4]]);
-  assert.deepEqual(requests[0]?.params, { in: 'notes/', from: '0', texts: 'true', every: 'true' });
+  assert.deepEqual(requests[0]?.params, {
+    p: 'index',
+    in: 'notes/',
+    from: '0',
+    texts: 'true',
+    every: 'true',
+  });
   const later = requests.slice(1).map((request) => request.params.from);
   assert.deepEqual(later, ['4', '4', '4', '8']);
 });

@@ -40,3 +40,23 @@ test('an empty scope is not the whole tenant', async () => {
     await assert.rejects(admin.addKey('demo', { scope }), /is empty/);
   }
 });
+
+test('child keys need no admin key', async () => {
+  const phext = `typescript-${crypto.randomUUID()}`;
+  const owner = new Ranch();
+  const options = { scope: [{ pattern: 'a/', phext }], managesKeys: true, idempotencyKey: phext };
+  const child = await owner.addChildKey(phext, options);
+  assert.deepEqual(await owner.addChildKey(phext, options), child);
+  const agent = new Ranch({ key: child.secret, phext });
+  await agent.write('a/b', 'hay');
+  await assert.rejects(agent.write('b', 'hay'), OutOfScopeError);
+  const { secret, ...reader } = await agent.addChildKey(`${phext}-reader`, { role: 'ro' });
+  assert.deepEqual(
+    [reader.parent, reader.managesKeys, child.managesKeys],
+    [child.id, undefined, true],
+  );
+  assert.deepEqual(await agent.childKeys(), [reader]);
+  assert.equal((await new Ranch({ key: secret, phext }).snapshot()).entries.length, 1);
+  assert.equal(await owner.revokeChildKey(child.id), true);
+  assert.equal(await owner.revokeChildKey(reader.id), false);
+});

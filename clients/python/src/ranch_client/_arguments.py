@@ -1,6 +1,11 @@
-"""Checks arguments for which an empty value must not select a default."""
+"""Checks arguments. An empty value must not select a default."""
 
 from __future__ import annotations
+
+import re
+
+# What a header carries unchanged.
+_IDEMPOTENCY_KEY = re.compile("(?! )[ -~]{1,255}(?<! )")
 
 
 def named(what: str, value: str | None) -> str | None:
@@ -12,3 +17,11 @@ def named(what: str, value: str | None) -> str | None:
     if not value.strip():
         raise ValueError(f"{what} is empty, which is invalid: give it a value, or leave it out")
     return value
+
+
+def checked_key(key: str | None) -> str | None:
+    """Return the caller's idempotency key, if there is one."""
+    if named("the idempotency key", key) and not _IDEMPOTENCY_KEY.fullmatch(key or ""):
+        rule = "up to 255 printable ASCII characters, without a space at either end"
+        raise ValueError(f"the idempotency key must be {rule}")
+    return key

@@ -1,4 +1,4 @@
-"""The keys of tenants. These requests need an admin key."""
+"""The keys of a tenant, for an admin key, or the descendants of the client's key."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 Role = Literal["rw", "ro", "metrics"]
+# The path of the client's child keys.
+CHILDREN = "keys"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +35,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key of a tenant. Only `add_key` returns its `secret`."""
+    """A key of a tenant. Only `add_key` and `add_child_key` return its `secret`."""
 
     id: str
     role: Role
@@ -43,16 +45,21 @@ class Key:
     created: datetime
     secret: str = field(default="", repr=False)
     erases_history: bool = False
+    manages_keys: bool = False
+    # The id of the key that has created a child key.
+    parent: str | None = None
 
 
 def add(
-    tenant: str,
+    path: str,
     *,
     role: Role,
     scope: Iterable[Rule] | None,
     label: str | None,
     expires_at: datetime | None,
     erases_history: bool | None,
+    manages_keys: bool | None,
+    idempotency_key: str | None,
     patience: float,
 ) -> Steps[Key]:
     """Create a key."""
@@ -66,19 +73,21 @@ def add(
         body["expires_at"] = expires_at.astimezone(timezone.utc).isoformat()
     if erases_history is not None:
         body["erases_history"] = erases_history
-    request = Request("POST", _path(tenant), content=json.dumps(body).encode()).once()
+    if manages_keys is not None:
+        body["manages_keys"] = manages_keys
+    request = Request("POST", path, content=json.dumps(body).encode()).once(idempotency_key)
     return _key(document((yield from success(request, patience)), "api_key"))
 
 
-def list_all(tenant: str, patience: float) -> Steps[list[Key]]:
+def list_all(path: str, patience: float) -> Steps[list[Key]]:
     """List the keys that are not revoked."""
-    response = yield from success(Request("GET", _path(tenant)), patience)
+    response = yield from success(Request("GET", path), patience)
     return [_key(key) for key in document(response, "keys")["keys"]]
 
 
-def revoke(tenant: str, key_id: str, patience: float) -> Steps[bool]:
-    """Revoke a key, and return whether the tenant had it."""
-    request = Request("DELETE", f"{_path(tenant)}/{quote(key_id, safe='')}").once()
+def revoke(path: str, key_id: str, idempotency_key: str | None, patience: float) -> Steps[bool]:
+    """Revoke a key, and return whether there was one."""
+    request = Request("DELETE", f"{path}/{quote(key_id, safe='')}").once(idempotency_key)
     response = yield from unless("no-key", request, patience)
     if response is None:
         return False
@@ -86,7 +95,8 @@ def revoke(tenant: str, key_id: str, patience: float) -> Steps[bool]:
     return True
 
 
-def _path(tenant: str) -> str:
+def of_tenant(tenant: str) -> str:
+    """Return the path of a tenant's keys."""
     return f"admin/tenants/{quote(tenant, safe='')}/keys"
 
 
@@ -101,4 +111,6 @@ def _key(key: dict[str, Any]) -> Key:
         created=parse_time(key["created"]),
         secret=key.get("api_key", ""),
         erases_history=key.get("erases_history", key["role"] == "rw"),
+        manages_keys=key.get("manages_keys", False),
+        parent=key.get("parent"),
     )

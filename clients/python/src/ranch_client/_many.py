@@ -8,6 +8,7 @@ import unicodedata
 from typing import TYPE_CHECKING
 
 from ._errors import RanchError
+from ._operations import DEFAULT_PHEXT
 from ._types import Op, Read, Result, Scroll, Write
 
 if TYPE_CHECKING:
@@ -21,7 +22,6 @@ OPS_MAX = 1000
 _BATCH_OPS_MAX = 10_000
 _BATCH_BYTES_MAX = (16 << 20) - 100
 _TOO_LARGE = 413
-_DEFAULT_PHEXT = "index"
 # The greatest character. As a word, it sorts behind the other words of a folder.
 LAST_WORD = "\U0010ffff"
 
@@ -40,21 +40,13 @@ def root_prefix(folder: str) -> str:
 
 
 def one_phext(ranch: Ranch, phext: str | None) -> str:
-    """Return the phext that reads use. Without a name, searches and watches would use all."""
-    return ranch._operations.phext_or_own(phext) or _DEFAULT_PHEXT
+    """Return the phext that reads use. Without a name, searches would use all."""
+    return ranch._operations.phext_or_own(phext) or DEFAULT_PHEXT
 
 
 def children(ranch: Ranch, folder: str, phext: str | None) -> dict[str, int]:
     """Return the scrolls and folders in a folder, with their bytes. Folders end in a slash."""
-    if folder and "*" not in folder:
-        return dict(ranch._each(ranch._operations.groups(folder, phext)))
-    # The server would also group coordinates, or the scrolls of other folders.
-    sizes: dict[str, int] = {}
-    for entry in ranch.list(folder, phext=phext):
-        if entry.path.startswith(folder):
-            word, slash, _ = entry.path.removeprefix(folder).partition("/")
-            sizes[folder + word + slash] = sizes.get(folder + word + slash, 0) + entry.size
-    return sizes
+    return {child.path: child.size for child in ranch.list_folder(folder, phext=phext)}
 
 
 def read_many(ranch: Ranch, paths: Sequence[str], phext: str | None) -> list[str | None]:

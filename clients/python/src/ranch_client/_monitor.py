@@ -157,10 +157,10 @@ class Monitor:
             attempt.is_abandoned = True
         for reference in route.sockets.keyrefs():
             if stream := reference():
-                _shut_down(route.sockets[stream])
+                shut_down(route.sockets[stream])
 
 
-def _shut_down(connection: Any) -> None:
+def shut_down(connection: Any) -> None:
     """Use a duplicate: `SSLSocket.shutdown` turns off encryption, and event loops wrap sockets."""
     with (
         suppress(OSError, ValueError),

@@ -6,20 +6,21 @@ import base64
 import json
 import re
 import time
-from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from email.utils import parsedate_to_datetime
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from . import _ranges
+from . import _pages, _ranges
 from ._arguments import named
-from ._errors import ChangedError, RanchError, document, not_ranch, too_old
+from ._errors import ChangedError, RanchError, document, not_ranch
 from ._events import parse_time
+from ._pages import Pages
 from ._paths import encode
 from ._steps import PATIENCE_MAX_S, Call, Pause, Request, Steps, jitter, success, unless
 from ._times import from_ms, to_ms
 from ._types import (
     Append,
+    Child,
     Delete,
     Difference,
     Entry,
@@ -55,12 +56,9 @@ Match = Literal["all", "any", "auto"]
 # A revision, a time, or an age such as `timedelta(minutes=10)` or "10m".
 At = int | datetime | timedelta | str
 
-_LIST_PAGE = 1000
-_SEARCH_PAGE = 100
+DEFAULT_PHEXT = "index"
 # A longer question is sent in the body, because proxies limit the length of URLs.
 _QUESTION_URL_BYTES_MAX = 1024
-# A search that ran out of time may need several requests for one page.
-_EMPTY_PAGES_MAX = 10
 # With longer pauses, an edit hardly succeeds while others change the scroll all the time.
 _EDIT_PAUSE_MAX_S = 0.1
 _NAMES = {
@@ -72,65 +70,6 @@ _NAMES = {
     Delete: "delete",
 }
 _MEDIA_TYPE = "x-ranch-media-type"
-
-
-class Pages(Generic[T]):
-    """A list that arrives in pages."""
-
-    def __init__(
-        self,
-        request: Request,
-        parse: Callable[[Any], T],
-        *,
-        page: int,
-        limit: int | None,
-        patience: float,
-    ) -> None:
-        self._request = request
-        self._parse = parse
-        self._page = page
-        self._left = limit
-        self._patience = patience
-        self._after: str | None = None
-        self._empty = 0
-        self.is_complete = limit is not None and limit <= 0
-        self.on_meaning: Callable[[Meaning], object] | None = None
-
-    def fetch(self) -> Steps[list[T]]:
-        """Fetch the next page."""
-        size = self._page if self._left is None else min(self._page, self._left)
-        params = {**self._request.params, "limit": str(size)}
-        if self._after is not None:
-            params["after"] = self._after
-        request = replace(self._request, params=params)
-        response = yield from success(request, self._patience)
-        answer = document(response, "results")
-        if "at" in params:
-            self._pin(response, answer)
-        if self.on_meaning and (meaning := answer.get("meaning")):
-            error, rejected = meaning.get("error"), meaning.get("rejected", 0)
-            self.on_meaning(Meaning(meaning["used"], meaning["pending"], error, rejected))
-        items = [self._parse(item) for item in answer["results"]]
-        after = answer.get("next")
-        # A name, a coordinate or a revision.
-        self._after = None if after is None else str(after)
-        if self._left is not None:
-            self._left -= len(items)
-        self.is_complete = self._after is None or self._left == 0
-        self._empty = 0 if items else self._empty + 1
-        if self._empty > _EMPTY_PAGES_MAX and not self.is_complete:
-            raise RanchError("the search makes no progress: narrow it with `pattern` or `phext`")
-        return items
-
-    def _pin(self, response: httpx.Response, answer: dict[str, Any]) -> None:
-        """Read further pages at the revisions of this one, because an age moves on."""
-        names = ["at", "until"]
-        revisions = {name: str(answer[name]) for name in names if name in answer}
-        if revision := response.headers.get("x-ranch-revision"):
-            revisions["at"] = revision
-        if not revisions:
-            raise too_old()
-        self._request.params.update(revisions)
 
 
 class Operations:
@@ -172,10 +111,7 @@ class Operations:
         route: Literal["files", "read"] = "files",
     ) -> Steps[File | None]:
         """Read the bytes of a scroll."""
-        consistency = "stale" if stale else None
-        params = self.params(phext, at=_moment(at), consistency=consistency)
-        request = Request("GET", f"{route}/{encode(path)}", params)
-        response = yield from unless("no-scroll", request, self.patience)
+        response = yield from self.find(path, phext, at, stale=stale, route=route)
         if response is None:
             return None
         entry = self.entry_of(path, response, len(response.content))
@@ -190,6 +126,19 @@ class Operations:
             executable=entry.executable,
             hash=entry.hash,
         )
+
+    def find(
+        self,
+        path: str,
+        phext: str | None,
+        at: At | None,
+        *,
+        stale: bool = False,
+        route: Literal["files", "read"] = "files",
+    ) -> Steps[httpx.Response | None]:
+        """Do the same as `read_file`, but return the response."""
+        params = self.params(phext, at=_moment(at), consistency="stale" if stale else None)
+        return unless("no-scroll", Request("GET", f"{route}/{encode(path)}", params), self.patience)
 
     @staticmethod
     def entry_of(path: str, response: httpx.Response, size: int) -> Entry:
@@ -216,33 +165,38 @@ class Operations:
         ttl_s: int | None = None,
         *,
         keep_ttl: bool = False,
+        key: str | None = None,
     ) -> Steps[int]:
         """Replace a scroll with a text."""
         return self.put(
-            "write", WriteFile(path, text.encode(), phext, if_revision, ttl_s, keep_ttl)
+            "write", WriteFile(path, text.encode(), phext, if_revision, ttl_s, keep_ttl), key
         )
 
-    def merge(self, path: str, text: str, base: int, phext: str | None) -> Steps[Scroll]:
+    def merge(
+        self, path: str, text: str, base: int, phext: str | None, key: str | None
+    ) -> Steps[Scroll]:
         """Write a text that is based on a revision, and return the result."""
         op = WriteFile(path, text.encode(), phext, keep_ttl=True)
-        response = yield from self.send_put("write", op, merge_base=str(base))
+        response = yield from self.send_put("write", op, key, merge_base=str(base))
         if "x-ranch-merged" not in response.headers:
             return Scroll(path, text, revision_of(response))
         return (yield from self.read(path, phext)) or Scroll(path, "", 0)
 
-    def write_file(self, op: WriteFile) -> Steps[int]:
+    def write_file(self, op: WriteFile, key: str | None) -> Steps[int]:
         """Replace a scroll with any bytes."""
         # Without this check, `None` would become an empty file.
         if not isinstance(op.data, (bytes, bytearray, memoryview)):
             raise TypeError(f"the data must be bytes, not {type(op.data).__name__}")
-        return self.put("files", op)
+        return self.put("files", op, key)
 
-    def put(self, route: Literal["write", "files"], op: WriteFile, **more: str) -> Steps[int]:
+    def put(
+        self, route: Literal["write", "files"], op: WriteFile, key: str | None, **more: str
+    ) -> Steps[int]:
         """Store the data of `op`, or the contents of the complete upload that `more` names."""
-        return revision_of((yield from self.send_put(route, op, **more)))
+        return revision_of((yield from self.send_put(route, op, key, **more)))
 
     def send_put(
-        self, route: Literal["write", "files"], op: WriteFile, **more: str
+        self, route: Literal["write", "files"], op: WriteFile, key: str | None, **more: str
     ) -> Steps[httpx.Response]:
         """Do the same as `put`, but return the response."""
         ttl = None if op.ttl_s is None else str(op.ttl_s)
@@ -251,7 +205,7 @@ class Operations:
         params |= {name: json.dumps(value) for name, value in _attributes(op).items()}
         path, headers = f"{route}/{encode(op.path)}", _condition(op.if_revision)
         request = Request("PUT", path, params, headers, bytes(op.data))
-        return success(request.once(), self.patience)
+        return success(request.once(key), self.patience)
 
     def append(
         self,
@@ -261,32 +215,42 @@ class Operations:
         ttl_s: int | None = None,
         *,
         new_line: bool = False,
+        key: str | None = None,
     ) -> Steps[int]:
         """Append to a scroll.
 
         Uses a batch because `insert` replaces the scroll for tenants with the profile `memory`.
         """
         op = Append(path, text, phext, ttl_s=ttl_s, new_line=new_line)
-        results = yield from self.batch([op], atomic=True)
+        results = yield from self.batch([op], atomic=True, key=key)
         return results[0].revision
 
     def touch(
-        self, path: str, ttl_s: int, phext: str | None, if_revision: int | None
+        self,
+        path: str,
+        ttl_s: int,
+        phext: str | None,
+        if_revision: int | None,
+        key: str | None = None,
     ) -> Steps[bool]:
         """Set the expiry of a scroll. Doing this twice does no harm."""
         params = self.params(phext, ttl_s=str(ttl_s))
         headers = _condition(if_revision)
         request = Request("POST", f"touch/{encode(path)}", params, headers, is_write=True)
+        if key is not None:
+            request = request.once(key)
         response = yield from unless("no-scroll", request, self.patience)
         if response is not None:
             revision_of(response)
         return response is not None
 
-    def delete(self, path: str, phext: str | None, if_revision: int | None) -> Steps[bool]:
+    def delete(
+        self, path: str, phext: str | None, if_revision: int | None, key: str | None = None
+    ) -> Steps[bool]:
         """Delete a scroll."""
         headers = _condition(if_revision)
         request = Request("DELETE", f"delete/{encode(path)}", self.params(phext), headers)
-        response = yield from success(request.once(), self.patience)
+        response = yield from success(request.once(key), self.patience)
         revision_of(response)
         # A file may be empty.
         return _MEDIA_TYPE in response.headers or not response.text.startswith("Removed 0 ")
@@ -335,7 +299,13 @@ class Operations:
         return _as_text(file)
 
     def batch(
-        self, ops: Iterable[Op], *, atomic: bool, at: At | None = None, files: bool = False
+        self,
+        ops: Iterable[Op],
+        *,
+        atomic: bool,
+        at: At | None = None,
+        files: bool = False,
+        key: str | None = None,
     ) -> Steps[list[Result]]:
         """Carry out several operations."""
         ops = list(ops)
@@ -346,7 +316,7 @@ class Operations:
         moment = _moment(at)
         request = Request("POST", "batch", {"at": moment} if moment else {}, content=content)
         if not all(isinstance(op, Read) for op in ops):
-            request = request.once()
+            request = request.once(key)
         response = yield from success(request, self.patience)
         answer: schema.Batch = document(response, "results")
         return [
@@ -394,11 +364,11 @@ class Operations:
         }
         return {name: value for name, value in given.items() if value is not None}
 
-    def restore(self, path: str, at: At, phext: str | None) -> Steps[int]:
+    def restore(self, path: str, at: At, phext: str | None, key: str | None = None) -> Steps[int]:
         """Write an earlier version again."""
         params = self.params(phext, at=_moment(at))
         request = Request("POST", f"restore/{encode(path)}", params)
-        response = yield from success(request.once(), self.patience)
+        response = yield from success(request.once(key), self.patience)
         return revision_of(response)
 
     def transfer(
@@ -412,6 +382,7 @@ class Operations:
         overwrite: bool,
         dry_run: bool,
         on_progress: OnProgress,
+        key: str | None,
         update_links: bool = False,
     ) -> Steps[Report]:
         """Move or copy scrolls."""
@@ -421,15 +392,21 @@ class Operations:
             raise TypeError(f"the source must be a string, not {type(source).__name__}")
         more = {"from": source, **flags}
         params = self.params(phext, to=target, to_p=named("`to_phext`", to_phext), **more)
-        return _ranges.run(Request("POST", verb, params), self.patience, on_progress)
+        return _ranges.run(Request("POST", verb, params), self.patience, on_progress, key)
 
     def delete_all(
-        self, pattern: str, phext: str | None, on_progress: OnProgress, *, dry_run: bool
+        self,
+        pattern: str,
+        phext: str | None,
+        on_progress: OnProgress,
+        *,
+        dry_run: bool,
+        key: str | None,
     ) -> Steps[Report]:
         """Delete the scrolls of a pattern."""
         params = self.params(phext, **_ranges.flags(recursive=True, dry_run=dry_run))
         request = Request("DELETE", f"delete/{encode(pattern)}", params)
-        return _ranges.run(request, self.patience, on_progress)
+        return _ranges.run(request, self.patience, on_progress, key)
 
     def restore_all(
         self,
@@ -441,6 +418,7 @@ class Operations:
         dry_run: bool,
         skip_lost: bool,
         until: At | None,
+        key: str | None,
         operation: bool = False,
         by: str | None = None,
     ) -> Steps[Report]:
@@ -450,15 +428,15 @@ class Operations:
         )
         params = self.params(phext, at=_moment(at), until=_moment(until), by=by, **flags)
         request = Request("POST", f"restore/{encode(pattern)}", params)
-        return _ranges.run(request, self.patience, on_progress)
+        return _ranges.run(request, self.patience, on_progress, key)
 
     def erase_versions(
-        self, path: str, phext: str | None, *, recursive: bool | None
+        self, path: str, phext: str | None, *, recursive: bool | None, key: str | None
     ) -> Steps[Report]:
         """Erase the earlier versions of a scroll, or of the scrolls of a pattern."""
         flag = None if recursive is None else str(recursive).lower()
         request = Request("DELETE", f"history/{encode(path)}", self.params(phext, recursive=flag))
-        return _ranges.run(request, self.patience, None)
+        return _ranges.run(request, self.patience, None, key)
 
     def diff(
         self, pattern: str, at: At, until: At | None, phext: str | None, by: str | None = None
@@ -466,7 +444,7 @@ class Operations:
         """List the scrolls that differ between two moments."""
         params = self.params(phext, at=_moment(at), until=_moment(until), by=by)
         request = Request("GET", f"diff/{encode(pattern)}" if pattern else "diff", params)
-        return self._pages(request, _ranges.difference, limit=None)
+        return self._paged(request, _ranges.difference, limit=None)
 
     def list(
         self,
@@ -500,12 +478,18 @@ class Operations:
             phext, after=after, at=moment, **_ranges.flags(deleted=deleted, hashes=hashes)
         )
         request = Request("GET", path, params)
-        return self._pages(request, entry, limit=limit)
+        return self._paged(request, entry, limit=limit)
 
-    def groups(self, folder: str, phext: str | None) -> Pages[tuple[str, int]]:
-        """List the scrolls and folders in a folder, with their bytes."""
-        request = Request("GET", f"list/{encode(folder)}", self.params(phext, group="3"))
-        return self._pages(request, lambda item: (item["group"], item["bytes"]), limit=None)
+    def groups(self, pattern: str, phext: str | None, at: At | None) -> Pages[Child]:
+        """Count the scrolls of a folder by subfolder."""
+
+        def child(item: schema.ListResult) -> Child:
+            return Child(item["group"], item.get("folder", False), item["scrolls"], item["bytes"])
+
+        # With all nine components, each numeric coordinate is a group.
+        params = self.params(phext, at=_moment(at), group="9")
+        request = Request("GET", f"list/{encode(pattern)}" if pattern else "list", params)
+        return self._paged(request, child, limit=None)
 
     def search(
         self,
@@ -533,6 +517,7 @@ class Operations:
         more["min_similarity"] = None if min_similarity is None else str(min_similarity)
         more |= _ranges.flags(case=case, prefix=prefix, titles=titles)
         params = self.params(phext, **more, meaning=None if meaning else "false")
+        _widen(params)
 
         def hit(item: schema.SearchResult) -> Hit:
             part = item.get("passage")
@@ -554,7 +539,7 @@ class Operations:
         request = Request("GET", "search", params)
         if match != "all" and not regex and len(query.encode()) > _QUESTION_URL_BYTES_MAX:
             request = Request("POST", "search", params, content=params.pop("q").encode())
-        pages = self._pages(request, hit, page=_SEARCH_PAGE, limit=limit)
+        pages = self._paged(request, hit, sizes=_pages.SEARCH, limit=limit)
         pages.on_meaning = on_meaning
         return pages
 
@@ -580,7 +565,7 @@ class Operations:
             )
 
         request = Request("GET", f"history/{encode(path)}", self.params(phext))
-        return self._pages(request, version, page=_SEARCH_PAGE, limit=limit)
+        return self._paged(request, version, sizes=_pages.HISTORY, limit=limit)
 
     def phexts(self) -> Pages[Phext]:
         """List phexts."""
@@ -589,7 +574,7 @@ class Operations:
             modified = parse_time(item["modified"])
             return Phext(item["p"], item["scrolls"], item["bytes"], item["revision"], modified)
 
-        return self._pages(Request("GET", "phexts"), phext, limit=None)
+        return self._paged(Request("GET", "phexts"), phext, limit=None)
 
     def usage(self) -> Steps[Usage]:
         """Ask for the storage of the tenant."""
@@ -618,17 +603,24 @@ class Operations:
         """Return the parameters of a watch."""
         more = {"in": pattern or None, "from": None if since is None else str(since)}
         flags = {"texts": "true" if texts else None, "every": "true" if every else None}
-        return self.params(phext, **more, **flags)
+        return _widen({"p": DEFAULT_PHEXT, **self.params(phext, **more, **flags)})
 
-    def _pages(
+    def _paged(
         self,
         request: Request,
         parse: Callable[[Any], T],
         *,
         limit: int | None,
-        page: int = _LIST_PAGE,
+        sizes: _pages.Sizes = _pages.LIST,
     ) -> Pages[T]:
-        return Pages(request, parse, page=page, limit=limit, patience=self.patience)
+        return Pages(request, parse, sizes=sizes, limit=limit, patience=self.patience)
+
+
+def _widen(params: dict[str, str]) -> dict[str, str]:
+    """Remove the phext `*`. Without a phext, a search or a watch covers all."""
+    if params.get("p") == "*":
+        del params["p"]
+    return params
 
 
 def _as_text(file: File | None) -> Scroll | None:

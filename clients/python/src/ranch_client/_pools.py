@@ -9,6 +9,7 @@ import httpx
 
 from ._monitor import Monitor
 from ._routers import Route, Routers
+from ._watches import Watches
 
 if TYPE_CHECKING:
     from ._connection import Connection
@@ -31,25 +32,29 @@ class Pools(Generic[Client]):
     def __init__(self, kind: type[Client], connection: Connection, timeout: float) -> None:
         self.routers = Routers(connection)
         self.monitor = Monitor(self.routers)
+        self.watches = Watches()
         # Whether the last response has offered it.
         self.accepts_gzip = False
         self._kind: type[Client] = kind
         self._connection = connection
         self._timeout = timeout
         self._by_route: WeakKeyDictionary[Route, dict[bool, Client]] = WeakKeyDictionary()
-        self._is_closed = False
+
+    def check_open(self) -> None:
+        """Raise an error if the client is closed."""
+        if self.watches.have_ended:
+            raise RuntimeError("Cannot send a request, as the client has been closed.")
 
     def pool(self, route: Route, *, is_queued: bool) -> Client:
         """Return one of a route's pools."""
-        if self._is_closed:
-            raise RuntimeError("Cannot send a request, as the client has been closed.")
+        self.check_open()
         pools = self._by_route.setdefault(route, {})
         size = _CALLS_MAX if is_queued else None
         return pools.get(is_queued) or pools.setdefault(is_queued, self._create(route, size))
 
     def retire(self) -> list[Client]:
-        """Refuse further requests, and return the pools to close."""
-        self._is_closed = True
+        """End the watches, refuse further requests, and return the pools to close."""
+        self.watches.end()
         return [pool for pools in self._by_route.values() for pool in pools.values()]
 
     def _create(self, route: Route, size: int | None) -> Client:

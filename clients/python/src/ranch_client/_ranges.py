@@ -22,9 +22,13 @@ if TYPE_CHECKING:
 _WAIT_MAX_S = 20
 
 
-def run(request: Request, patience: float, on_progress: OnProgress) -> Steps[Report]:
+def run(
+    request: Request, patience: float, on_progress: OnProgress, key: str | None
+) -> Steps[Report]:
     """Repeat a request under one idempotency key until its operation is done."""
-    request = Request(request.method, request.path, {**request.params, "progress": "true"}).once()
+    request = Request(request.method, request.path, {**request.params, "progress": "true"}).once(
+        key
+    )
     while True:
         asked = moment()
         answer = document((yield from success(request, patience)), "done")

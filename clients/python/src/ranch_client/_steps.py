@@ -8,7 +8,6 @@ ones, so that both behave alike.
 from __future__ import annotations
 
 import inspect
-import itertools
 import math
 import random
 import secrets
@@ -24,6 +23,7 @@ import anyio.to_thread
 import httpx
 
 from . import _hashes
+from ._arguments import checked_key
 from ._errors import RanchError, UnavailableError, is_web_page, refusal
 
 T = TypeVar("T")
@@ -52,8 +52,24 @@ _BUFFERED_MIB_MAX = 4
 
 # It has no state that workers could share, and leaves a program's seeded sequence alone.
 jitter = random.SystemRandom().uniform
-# After a refusal, the server stops the earlier attempts, however late they arrive.
-_attempts = itertools.count(1)
+
+
+def _attempt_numbers() -> Callable[[], int]:
+    """Count attempts. After a refusal, the server stops those with lower numbers.
+
+    The numbers follow the clock, because another process may repeat the caller's idempotency key.
+    """
+    last = 0
+
+    def number() -> int:
+        nonlocal last
+        last = max(last + 1, time.time_ns() // 1000)
+        return last
+
+    return number
+
+
+_next_attempt = _attempt_numbers()
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +88,9 @@ class Request:
     # The earliest time at which an earlier request may have carried out this write.
     applied_since: Moment | None = None
 
-    def once(self) -> Request:
+    def once(self, key: str | None = None) -> Request:
         """Have the server carry out the request only once, however often it is sent."""
-        headers = {**self.headers, "Idempotency-Key": secrets.token_hex(16)}
+        headers = {**self.headers, "Idempotency-Key": checked_key(key) or secrets.token_hex(16)}
         return replace(self, headers=headers, is_write=True)
 
     def build(self, http: httpx.Client | httpx.AsyncClient) -> httpx.Request:
@@ -89,7 +105,7 @@ class Request:
         timeout.write = timeout.write and timeout.write * factor
         headers = {**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")}
         if self.is_write:
-            headers["X-Ranch-Attempt"] = str(next(_attempts))
+            headers["X-Ranch-Attempt"] = str(_next_attempt())
         if self.packed:
             headers["Content-Encoding"] = "gzip"
             headers["X-Ranch-Size"] = str(len(self.content or b""))

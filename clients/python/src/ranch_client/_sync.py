@@ -5,16 +5,16 @@ from __future__ import annotations
 import time
 from contextlib import closing, contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 import httpx
 
-from . import _compression, _download, _keys, _process, _ranges, _upload
+from . import _compression, _download, _keys, _listings, _process, _ranges, _upload
 from ._connection import connection
 from ._events import Follower
 from ._lock import Lease
 from ._monitor import Attempt
-from ._operations import Operations, Pages
+from ._operations import Operations
 from ._pools import Pools
 from ._steps import UNCONNECTED, Pause, Reply, Request, Steps, Work, is_untrusted, verified
 from ._types import WriteFile
@@ -31,10 +31,12 @@ if TYPE_CHECKING:
     from ._link import OnBytes
     from ._lock import Lock
     from ._operations import At, Match, Order
+    from ._pages import Paged
     from ._ranges import OnProgress
     from ._routers import Route
     from ._types import (
         Change,
+        Child,
         Difference,
         Entry,
         File,
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
         Report,
         Result,
         Scroll,
+        Snapshot,
         Usage,
         Version,
     )
@@ -67,6 +70,9 @@ class Ranch:
     for up to `patience` seconds while the server cannot be reached or asks to come back later; a
     write is still applied only once. `timeout` is the maximum time without a byte in either
     direction, in seconds.
+
+    A change with the same `idempotency_key` applies only once, even if another process repeats it.
+    For at least ten minutes, a repetition gets the first result.
 
     A client can be used after a `fork`, and can be pickled with its key. Each process then opens
     its own connections.
@@ -96,7 +102,7 @@ class Ranch:
         self.close()
 
     def close(self) -> None:
-        """Close all connections of this process."""
+        """End the watches of this process without an error, and close its connections."""
         for pool in self._pools.get().retire():
             pool.close()
 
@@ -124,6 +130,7 @@ class Ranch:
         if_revision: int | None = None,
         ttl_s: int | None = None,
         keep_ttl: bool = False,
+        idempotency_key: str | None = None,
     ) -> int:
         """Replace a scroll and return its revision. An empty text deletes it.
 
@@ -131,16 +138,26 @@ class Ranch:
         that there is no scroll. With `ttl_s`, the scroll expires after so many seconds. With
         `keep_ttl`, it keeps its expiry.
         """
-        steps = self._operations.write(path, text, phext, if_revision, ttl_s, keep_ttl=keep_ttl)
+        steps = self._operations.write(
+            path, text, phext, if_revision, ttl_s, keep_ttl=keep_ttl, key=idempotency_key
+        )
         return self._run(steps)
 
-    def merge(self, path: str, text: str, base: int, *, phext: str | None = None) -> Scroll:
+    def merge(
+        self,
+        path: str,
+        text: str,
+        base: int,
+        *,
+        phext: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> Scroll:
         """Write an edit of the revision `base`, merged with what others have written since.
 
         Returns the stored scroll, on which further edits must be based. The expiry stays. If the
         changes conflict, raises `ChangedError` and writes nothing.
         """
-        return self._run(self._operations.merge(path, text, base, phext))
+        return self._run(self._operations.merge(path, text, base, phext, idempotency_key))
 
     def read_file(
         self,
@@ -163,6 +180,7 @@ class Ranch:
         if_revision: int | None = None,
         ttl_s: int | None = None,
         keep_ttl: bool = False,
+        idempotency_key: str | None = None,
     ) -> int:
         """Store any bytes, even none, and return the revision.
 
@@ -170,7 +188,7 @@ class Ranch:
         the type of its extension. The other arguments are those of `write`.
         """
         op = WriteFile(path, data, phext, if_revision, ttl_s, keep_ttl, media_type)
-        return self._run(self._operations.write_file(op))
+        return self._run(self._operations.write_file(op, idempotency_key))
 
     def upload(
         self,
@@ -185,6 +203,7 @@ class Ranch:
         mtime: datetime | None = None,
         executable: bool | None = None,
         on_progress: OnBytes = None,
+        idempotency_key: str | None = None,
     ) -> int:
         """Store a local file, a binary stream or bytes of any size, and return the revision.
 
@@ -197,7 +216,7 @@ class Ranch:
         op = WriteFile(
             path, b"", phext, if_revision, ttl_s, keep_ttl, media_type, mtime, executable
         )
-        return self._run(_upload.upload(self._operations, op, source, on_progress))
+        return self._run(_upload.upload(self._operations, op, source, on_progress, idempotency_key))
 
     def download(
         self,
@@ -227,19 +246,29 @@ class Ranch:
         phext: str | None = None,
         ttl_s: int | None = None,
         new_line: bool = False,
+        idempotency_key: str | None = None,
     ) -> int:
         """Append to a scroll and return its revision. Creates the scroll if there is none.
 
         Without `ttl_s`, the scroll keeps its expiry. With `new_line`, a line break comes first,
         unless the scroll is empty or ends with one.
         """
-        return self._run(self._operations.append(path, text, phext, ttl_s, new_line=new_line))
+        steps = self._operations.append(
+            path, text, phext, ttl_s, new_line=new_line, key=idempotency_key
+        )
+        return self._run(steps)
 
     def touch(
-        self, path: str, ttl_s: int, *, phext: str | None = None, if_revision: int | None = None
+        self,
+        path: str,
+        ttl_s: int,
+        *,
+        phext: str | None = None,
+        if_revision: int | None = None,
+        idempotency_key: str | None = None,
     ) -> bool:
         """Let a scroll expire in `ttl_s` seconds, or never with 0. Return whether there is one."""
-        return self._run(self._operations.touch(path, ttl_s, phext, if_revision))
+        return self._run(self._operations.touch(path, ttl_s, phext, if_revision, idempotency_key))
 
     @contextmanager
     def lock(
@@ -265,10 +294,15 @@ class Ranch:
         return self._run(self._operations.edit(path, change, phext))
 
     def delete(
-        self, path: str, *, phext: str | None = None, if_revision: int | None = None
+        self,
+        path: str,
+        *,
+        phext: str | None = None,
+        if_revision: int | None = None,
+        idempotency_key: str | None = None,
     ) -> bool:
         """Delete a scroll. Return whether there was one."""
-        return self._run(self._operations.delete(path, phext, if_revision))
+        return self._run(self._operations.delete(path, phext, if_revision, idempotency_key))
 
     def list(
         self,
@@ -280,21 +314,49 @@ class Ranch:
         at: At | None = None,
         deleted: bool = False,
         hashes: bool = False,
+        texts: bool = False,
     ) -> Iterator[Entry]:
         """List scrolls in order: `notes/` covers a folder, `1.5.*` a part of the coordinates.
 
         The list begins behind the path `after`, which need not have a scroll. `at` lists the
         scrolls as they were. `deleted` lists deleted scrolls with their last revisions, since `at`
-        if given. `hashes` also computes the hashes that the server does not know yet.
+        if given. `hashes` also computes the hashes that the server does not know yet. `texts` adds
+        the `text` of each scroll that is not a file.
         """
-        return self._each(
-            self._operations.list(
-                pattern, phext, limit, after, at=at, deleted=deleted, hashes=hashes
-            )
+        if deleted and texts:
+            raise ValueError("deleted scrolls have no texts: use `read` with `at` instead")
+        pages = self._operations.list(
+            pattern, phext, limit, after, at=at, deleted=deleted, hashes=hashes
         )
+        return self._each(_listings.WithTexts(self._operations, pages, phext) if texts else pages)
+
+    def list_folder(
+        self, folder: str = "", *, phext: str | None = None, at: At | None = None
+    ) -> builtins.list[Child]:
+        """List one level: the scrolls and subfolders in a folder, or at the top of the phext.
+
+        `folder` is a name, in which no character is a wildcard.
+        """
+        return self._run(_listings.folder(self._operations, folder, phext, at))
+
+    def snapshot(
+        self, pattern: str = "", *, phext: str | None = None, texts: bool = False
+    ) -> Snapshot:
+        """List scrolls at one `revision`. A watch `since` that revision misses no later change.
+
+        If the history cannot keep what is replaced meanwhile, entries may be newer than the
+        revision, and the watch repeats these changes. The arguments are those of `list`.
+        """
+        return self._run(_listings.snapshot(self._operations, pattern, phext, texts=texts))
 
     def batch(
-        self, ops: Iterable[Op], *, atomic: bool = True, at: At | None = None, files: bool = False
+        self,
+        ops: Iterable[Op],
+        *,
+        atomic: bool = True,
+        at: At | None = None,
+        files: bool = False,
+        idempotency_key: str | None = None,
     ) -> builtins.list[Result]:
         """Carry out up to 10,000 operations in one request, with a result for each.
 
@@ -303,7 +365,8 @@ class Ranch:
         batch of reads can read the scrolls as they were `at` a revision or time. Reading a file is
         an error without `files`.
         """
-        return self._run(self._operations.batch(ops, atomic=atomic, at=at, files=files))
+        steps = self._operations.batch(ops, atomic=atomic, at=at, files=files, key=idempotency_key)
+        return self._run(steps)
 
     def search(
         self,
@@ -324,7 +387,7 @@ class Ranch:
         on_meaning: Callable[[Meaning], object] | None = None,
         min_similarity: float | None = None,
     ) -> Iterator[Hit]:
-        """Search the texts of one phext, or of all.
+        """Search the texts of one phext. With `*`, or if the client has none, search all.
 
         `query` consists of words, `"phrases"`, `-exclusions` and `beginnings*`, or is a regular
         expression with `regex`. Case and accents only count with `case`.
@@ -373,37 +436,13 @@ class Ranch:
         0 begins with all scrolls that there are; when they are complete, `on_ready` is called with
         the revision. The watch reconnects by itself. It delivers the latest change of each scroll,
         and all changes with `every`. Raises `GoneError` if changes since the revision may be
-        missing: begin again with 0.
+        missing: begin again with 0. Closing the client ends the watch.
+
+        A watch covers the same phext as `read`. The phext `*` stands for all.
         """
         params = self._operations.watch_params(pattern, phext, since, texts=texts, every=every)
-        follower = Follower(params, self._operations.patience, on_ready)
-        while True:
-            reply: Reply | None = None
-            process = _process.current()
-            try:
-                attempt, response = self._open(follower.build, is_queued=False)
-                pieces = response.iter_bytes()
-                try:
-                    if follower.is_open(response):
-                        for data in pieces:
-                            yield from follower.receive(data)
-                            # A child that continues the watch must not read the parent's stream.
-                            if process != _process.current():
-                                break
-                    else:
-                        response.read()
-                        reply = response
-                except httpx.RequestError as error:
-                    reply = error
-                finally:
-                    self._pools.get().monitor.end(attempt, reply)
-                    if process == _process.current():
-                        response.close()
-                    else:
-                        _process.abandon(response, pieces)
-            except httpx.RequestError as error:
-                reply = error
-            time.sleep(follower.pause(reply))
+        self._pools.get().check_open()
+        return self._follow(Follower(params, self._operations.patience, on_ready))
 
     def history(
         self, path: str, *, phext: str | None = None, limit: int | None = None
@@ -411,9 +450,11 @@ class Ranch:
         """List the versions of a scroll, newest first, for `read` and `restore`."""
         return self._each(self._operations.history(path, phext, limit))
 
-    def restore(self, path: str, at: At, *, phext: str | None = None) -> int:
+    def restore(
+        self, path: str, at: At, *, phext: str | None = None, idempotency_key: str | None = None
+    ) -> int:
         """Write the version that a scroll had at a revision or time again. Return its revision."""
-        return self._run(self._operations.restore(path, at, phext))
+        return self._run(self._operations.restore(path, at, phext, idempotency_key))
 
     def move(
         self,
@@ -426,6 +467,7 @@ class Ranch:
         update_links: bool = False,
         dry_run: bool = False,
         on_progress: OnProgress = None,
+        idempotency_key: str | None = None,
     ) -> Report:
         """Move a scroll and all below it, a folder (`notes/`), or a prefix of coordinates (`2.1`).
 
@@ -444,6 +486,7 @@ class Ranch:
                 overwrite=overwrite,
                 dry_run=dry_run,
                 on_progress=on_progress,
+                key=idempotency_key,
                 update_links=update_links,
             )
         )
@@ -458,6 +501,7 @@ class Ranch:
         overwrite: bool = False,
         dry_run: bool = False,
         on_progress: OnProgress = None,
+        idempotency_key: str | None = None,
     ) -> Report:
         """Copy scrolls. The arguments are those of `move`, except for `update_links`."""
         return self._run(
@@ -470,6 +514,7 @@ class Ranch:
                 overwrite=overwrite,
                 dry_run=dry_run,
                 on_progress=on_progress,
+                key=idempotency_key,
             )
         )
 
@@ -480,9 +525,14 @@ class Ranch:
         phext: str | None = None,
         dry_run: bool = False,
         on_progress: OnProgress = None,
+        idempotency_key: str | None = None,
     ) -> Report:
         """Delete all scrolls that `list` shows for a pattern; `*` is the whole phext."""
-        return self._run(self._operations.delete_all(pattern, phext, on_progress, dry_run=dry_run))
+        return self._run(
+            self._operations.delete_all(
+                pattern, phext, on_progress, dry_run=dry_run, key=idempotency_key
+            )
+        )
 
     def restore_all(
         self,
@@ -496,6 +546,7 @@ class Ranch:
         operation: bool = False,
         by: str | None = None,
         on_progress: OnProgress = None,
+        idempotency_key: str | None = None,
     ) -> Report:
         """Put the scrolls of a pattern back as they were, and delete those created since then.
 
@@ -515,6 +566,7 @@ class Ranch:
                 until=until,
                 operation=operation,
                 by=by,
+                key=idempotency_key,
             )
         )
 
@@ -532,7 +584,12 @@ class Ranch:
         return self._run(_ranges.cancel(operation_id, self._operations.patience))
 
     def erase_versions(
-        self, path: str, *, phext: str | None = None, recursive: bool | None = None
+        self,
+        path: str,
+        *,
+        phext: str | None = None,
+        recursive: bool | None = None,
+        idempotency_key: str | None = None,
     ) -> Report:
         """Erase the earlier versions of a scroll permanently, also under its other names.
 
@@ -542,13 +599,23 @@ class Ranch:
         scrolls are erased too. Otherwise, a folder is an error. If a scroll and a folder share a
         name, `recursive=False` names the scroll.
         """
-        return self._run(self._operations.erase_versions(path, phext, recursive=recursive))
+        steps = self._operations.erase_versions(
+            path, phext, recursive=recursive, key=idempotency_key
+        )
+        return self._run(steps)
 
     def erase_history(
-        self, path: str, *, phext: str | None = None, recursive: bool | None = None
+        self,
+        path: str,
+        *,
+        phext: str | None = None,
+        recursive: bool | None = None,
+        idempotency_key: str | None = None,
     ) -> int:
         """Erase as `erase_versions` does, and return only the number of versions."""
-        report = self.erase_versions(path, phext=phext, recursive=recursive)
+        report = self.erase_versions(
+            path, phext=phext, recursive=recursive, idempotency_key=idempotency_key
+        )
         return report.scrolls
 
     def diff(
@@ -583,30 +650,110 @@ class Ranch:
         label: str | None = None,
         expires_at: datetime | None = None,
         erases_history: bool | None = None,
+        manages_keys: bool | None = None,
+        idempotency_key: str | None = None,
     ) -> Key:
         """Create a key of a tenant. The client needs an admin key.
 
         With `scope`, the key may only do what one of these rules allows. With
-        `erases_history=False`, its changes can always be undone.
+        `erases_history=False`, its changes can always be undone. `manages_keys` decides whether it
+        may create child keys.
         """
         steps = _keys.add(
-            tenant,
+            _keys.of_tenant(tenant),
             role=role,
             scope=scope,
             label=label,
             expires_at=expires_at,
             erases_history=erases_history,
+            manages_keys=manages_keys,
+            idempotency_key=idempotency_key,
             patience=self._operations.patience,
         )
         return self._run(steps)
 
     def keys(self, tenant: str) -> builtins.list[Key]:
         """List the keys of a tenant. The client needs an admin key."""
-        return self._run(_keys.list_all(tenant, self._operations.patience))
+        return self._run(_keys.list_all(_keys.of_tenant(tenant), self._operations.patience))
 
-    def revoke_key(self, tenant: str, key_id: str) -> bool:
+    def revoke_key(self, tenant: str, key_id: str, *, idempotency_key: str | None = None) -> bool:
         """Revoke a key, and return whether the tenant had it. The client needs an admin key."""
-        return self._run(_keys.revoke(tenant, key_id, self._operations.patience))
+        path, patience = _keys.of_tenant(tenant), self._operations.patience
+        return self._run(_keys.revoke(path, key_id, idempotency_key, patience))
+
+    def add_child_key(
+        self,
+        label: str,
+        *,
+        role: Literal["rw", "ro"] = "rw",
+        scope: Iterable[Rule] | None = None,
+        expires_at: datetime | None = None,
+        erases_history: bool = False,
+        manages_keys: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Key:
+        """Create a key with at most the access and lifetime of the client's key.
+
+        It needs no admin key. The arguments are those of `add_key`.
+        """
+        steps = _keys.add(
+            _keys.CHILDREN,
+            role=role,
+            scope=scope,
+            label=label,
+            expires_at=expires_at,
+            erases_history=erases_history,
+            manages_keys=manages_keys,
+            idempotency_key=idempotency_key,
+            patience=self._operations.patience,
+        )
+        return self._run(steps)
+
+    def child_keys(self) -> builtins.list[Key]:
+        """List the descendants of the client's key."""
+        return self._run(_keys.list_all(_keys.CHILDREN, self._operations.patience))
+
+    def revoke_child_key(self, key_id: str, *, idempotency_key: str | None = None) -> bool:
+        """Revoke a descendant of the client's key, and its own. Return whether there was one."""
+        patience = self._operations.patience
+        return self._run(_keys.revoke(_keys.CHILDREN, key_id, idempotency_key, patience))
+
+    def _follow(self, follower: Follower) -> Iterator[Change]:  # noqa: C901, PLR0912
+        connect = partial(self._open, follower.build, is_queued=False)
+        while not (watches := self._pools.get().watches).have_ended:
+            reply: Reply | None = None
+            process = _process.current()
+            try:
+                if not (opened := watches.open(connect)):
+                    return
+                attempt, response = opened
+                pieces = response.iter_bytes()
+                try:
+                    with watches.reading(response):
+                        if follower.is_open(response):
+                            for data in pieces:
+                                for change in follower.receive(data):
+                                    yield change
+                                    if self._pools.get().watches.have_ended:
+                                        return
+                                # After a fork, the child must not read the parent's stream.
+                                if process != _process.current():
+                                    break
+                        else:
+                            response.read()
+                            reply = response
+                except httpx.RequestError as error:
+                    reply = error
+                finally:
+                    self._pools.get().monitor.end(attempt, reply)
+                    if process == _process.current():
+                        response.close()
+                    else:
+                        _process.abandon(response, pieces)
+            except httpx.RequestError as error:
+                reply = error
+            if not (watches := self._pools.get().watches).have_ended:
+                watches.pause(follower.pause(reply))
 
     def _open(
         self, build: Callable[[httpx.Client], httpx.Request], *, is_queued: bool
@@ -681,6 +828,6 @@ class Ranch:
                 else:
                     answer = step.run()
 
-    def _each(self, pages: Pages[T]) -> Iterator[T]:
+    def _each(self, pages: Paged[T]) -> Iterator[T]:
         while not pages.is_complete:
             yield from self._run(pages.fetch())

@@ -58,6 +58,29 @@ class Entry:
     executable: bool = False
     # The XXH3-128 of the contents in hexadecimal, if the server knows it.
     hash: str | None = field(default=None, compare=False)
+    # Given if the list asks for texts, except for a file.
+    text: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Child:
+    """A scroll or a subfolder in a folder. A subfolder's `path` ends with a slash.
+
+    `scrolls` and `size`, in bytes, include everything below a subfolder.
+    """
+
+    path: str
+    is_folder: bool
+    scrolls: int
+    size: int
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A list, and the `revision` since which a watch delivers all later changes."""
+
+    revision: int
+    entries: list[Entry]
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 import httpx
 
 from . import _hashes
+from ._arguments import checked_key
 from ._errors import RanchError, UnavailableError, document
 from ._link import SMALL_BYTES, Link, OnBytes, stored_parts
 from ._operations import revision_of
@@ -42,9 +43,10 @@ _COPIED_BYTES_MAX = 64 << 20
 
 
 def upload(
-    operations: Operations, op: WriteFile, source: Source, on_progress: OnBytes
+    operations: Operations, op: WriteFile, source: Source, on_progress: OnBytes, key: str | None
 ) -> Steps[int]:
     """Store the contents of `source` with the other arguments of `op`."""
+    checked_key(key)
     with ExitStack() as stack:
         file: BinaryIO = yield Work(partial(_open, source, stack), may_block=True)
         if isinstance(source, (str, os.PathLike)):
@@ -52,12 +54,14 @@ def upload(
         start = file.tell()
         expected, size = yield Work(partial(_hashes.of_file, file, start))
         if size > SMALL_BYTES:
-            transfer = _Upload(operations, op, file, start, size, expected, expected, on_progress)
+            transfer = _Upload(
+                operations, op, file, start, size, expected, expected, on_progress, key
+            )
             return (yield from transfer.run())
         data = yield Work(partial(read_at, file, start, size + 1))
         if _hashes.of_bytes(data) != expected:
             raise RanchError(_CHANGED)
-        response = yield from operations.send_put("files", replace(op, data=data))
+        response = yield from operations.send_put("files", replace(op, data=data), key)
         revision = revision_of(response)
         if on_progress:
             on_progress(size, size)
@@ -111,6 +115,7 @@ class _Upload:
     hash: str
     name: str
     on_progress: OnBytes
+    idempotency_key: str | None
 
     def run(self) -> Steps[int]:
         for _ in range(_hashes.ATTEMPTS - 1):
@@ -134,7 +139,8 @@ class _Upload:
             found, _ = yield Work(partial(_hashes.of_file, self.file, self.start))
             if found != self.hash:
                 raise RanchError(_CHANGED)  # noqa: TRY301
-            return (yield from operations.put("files", op, upload=self.name, hash=self.hash))
+            commit = {"upload": self.name, "hash": self.hash}
+            return (yield from operations.put("files", op, self.idempotency_key, **commit))
         except UnavailableError:
             raise
         except RanchError:

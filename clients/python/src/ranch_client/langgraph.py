@@ -41,7 +41,7 @@ from ._arguments import named
 from ._checkpoints import RanchSaver
 from ._errors import RanchError
 from ._index import check_cluster, pointers
-from ._many import LAST_WORD, OPS_MAX, one_phext, read_scrolls, root_prefix, write_many
+from ._many import LAST_WORD, OPS_MAX, read_scrolls, root_prefix, write_many
 from ._paths import PATH_BYTES_MAX, WORD_BYTES_MAX
 from ._ranking import ranking
 from ._types import Delete, Touch, Write
@@ -173,7 +173,7 @@ class RanchStore(BaseStore):
 
         changes = self._ranch.watch(
             self._prefix,
-            phext=one_phext(self._ranch, self._phext),
+            phext=self._phext,
             since=self._swept,
             every=True,
             on_ready=stop,
