@@ -12,17 +12,15 @@ import random
 import resource
 import time
 from argparse import ArgumentParser
-from itertools import accumulate
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
 from .support.cluster import BINARY, Ranch, absolute, start_ranch
-from .support.common import add_baseline, add_count, row, table
-from .support.corpus import WORDS
+from .support.common import IN_MEMORY, add_baseline, add_count, row, table
+from .support.corpus import make_lines
 
 NOTE_BYTES = 1_000
-IN_MEMORY = "/dev/shm"  # noqa: S108 (only the parent of a temporary directory)
 # Time in which followers apply the last entries, in seconds.
 CATCH_UP_S = 0.3
 
@@ -33,8 +31,7 @@ Times = dict[str, tuple[float, float]]
 def write_notes(folder: Path, count: int) -> list[str]:
     """Write the files, and return their paths within the folder."""
     rng = random.Random(1)
-    weights = list(accumulate(1 / rank for rank in range(1, len(WORDS) + 1)))
-    lines = [" ".join(rng.choices(WORDS, cum_weights=weights, k=12)) for _ in range(50_000)]
+    lines = make_lines(rng, 50_000)
     names = [f"topic{number // 1000}/note{number}.md" for number in range(count)]
     for name in names:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

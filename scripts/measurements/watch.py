@@ -4,7 +4,6 @@ Both clusters have three nodes, and each watcher has its own connection. The ker
 responses arrive while this program sleeps, so the speed of the client does not count.
 """
 
-import resource
 import socket
 import struct
 import time
@@ -12,10 +11,11 @@ from argparse import ArgumentParser
 from collections.abc import Callable
 from statistics import median
 
-from .support import etcd
+from .support import etcd, grpc
 from .support.client import connect, request
 from .support.cluster import start_ranch
 from .support.common import add_count, row, table
+from .support.processes import raise_file_limit
 
 # From Linux's asm-generic/socket.h.
 SO_TIMESTAMPNS = 35
@@ -72,8 +72,7 @@ def main(watchers: int) -> None:
     """Measure one system after the other."""
     # Watchers, writes, and seconds between writes.
     rounds = [(1, 400, 0.01), (watchers, 60, 0.06)]
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    raise_file_limit()
     table("system", "watchers", "from the write to its event, median ms")
     with start_ranch() as ranch:
         key = ranch.add_tenant("watched").key
@@ -88,10 +87,10 @@ def main(watchers: int) -> None:
             row("Ranch", count, f"{delay:.3f}")
     with etcd.start_members() as (port, *_):
         for count, writes, pause in rounds:
-            sockets = [etcd.connect_grpc(port) for _ in range(count)]
+            sockets = [grpc.connect_grpc(port) for _ in range(count)]
             for watcher in sockets:
                 watcher.sendall(etcd.watch(b"key"))
-                arrival_ns(watcher, etcd.has_message)
+                arrival_ns(watcher, grpc.has_message)
             puts = [etcd.put(number, b"key", TEXT.encode()) for number in range(writes)]
-            delay = delay_ms(etcd.connect_grpc(port), sockets, puts, pause, etcd.has_message)
+            delay = delay_ms(grpc.connect_grpc(port), sockets, puts, pause, grpc.has_message)
             row("etcd", count, f"{delay:.3f}")

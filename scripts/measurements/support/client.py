@@ -15,19 +15,20 @@ def connect(port: int, host: str = LOOPBACK) -> socket.socket:
     return connection
 
 
-def request(key: str, path: str, body: object = None, method: str = "") -> bytes:
+def request(key: str, path: str, body: object = None, method: str = "", header: str = "") -> bytes:
     """Encode a request, by default a GET or a POST. A path is relative to /api/v2.
 
-    A body is sent as JSON, unless it consists of bytes.
+    A body is sent as JSON, unless it consists of bytes. `header` is one more header line.
     """
     usual, data, media_type = "POST", body, "application/octet-stream"
     if not isinstance(data, bytes):
         usual, data = ("GET", b"") if body is None else ("POST", json.dumps(body).encode())
         media_type = "application/json"
     target = path if path.startswith("/") else f"/api/v2/{path}"
+    header += "\r\n" if header else ""
     return (
         f"{method or usual} {target} HTTP/1.1\r\nHost: localhost\r\n"
-        f"Authorization: Bearer {key}\r\n"
+        f"Authorization: Bearer {key}\r\n{header}"
         f"Content-Type: {media_type}\r\nContent-Length: {len(data)}\r\n\r\n"
     ).encode() + data
 
@@ -71,13 +72,13 @@ class Tenant:
         """Open another connection, for another thread or after a long pause."""
         return Tenant(self._port, self.key, self._host)
 
-    def send(self, path: str, body: object = None) -> bytes:
+    def send(self, path: str, body: object = None, method: str = "", header: str = "") -> bytes:
         """Send a request, and return the body of its response."""
-        return self.client.exchange(request(self.key, path, body))
+        return self.client.exchange(request(self.key, path, body, method, header))
 
-    def call(self, path: str, body: object = None) -> Any:
+    def call(self, path: str, body: object = None, method: str = "", header: str = "") -> Any:
         """Send a request, and parse the response as JSON."""
-        return json.loads(self.send(path, body))
+        return json.loads(self.send(path, body, method, header))
 
     def batch(self, ops: Sequence[Mapping[str, object]], size: int = 10_000) -> None:
         """Send operations in batches of this size."""

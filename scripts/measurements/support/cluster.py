@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -180,22 +180,31 @@ class Ranch:
         return sum(int(status.split("RssAnon:")[1].split()[0]) for status in statuses) / 1024
 
 
+def local_configuration(
+    nodes: int = 3, sections: str = "", log_level: str = "warn"
+) -> tuple[str, int]:
+    """Make a ranch.toml with free ports. Return it with its router's port."""
+    port, *peers = free_ports(1 + nodes)
+    sections = f"[cluster]\nreplicas = {nodes}\n{sections}"
+    addrs = {number: f"{LOOPBACK}:{peer}" for number, peer in enumerate(peers, 1)}
+    return configuration(port, addrs, sections, log_level), port
+
+
 def start_ranch(
     nodes: int = 3, binary: str = BINARY, sections: str = "", log_level: str = "warn"
 ) -> AbstractContextManager[Ranch]:
     """Run a new ranch, with further sections in its ranch.toml."""
-    port, *peers = free_ports(1 + nodes)
-    sections = f"[cluster]\nreplicas = {nodes}\n{sections}"
-    addrs = {number: f"{LOOPBACK}:{peer}" for number, peer in enumerate(peers, 1)}
-    config = configuration(port, addrs, sections, log_level)
-    return run_ranch(binary, config, port)
+    return run_ranch(binary, *local_configuration(nodes, sections, log_level))
 
 
 @contextmanager
-def run_ranch(binary: str, config: str, port: int) -> Iterator[Ranch]:
-    """Run `ranch up` with a ranch.toml whose stand-alone router has this port."""
+def run_ranch(binary: str, config: str, port: int, folder: str = "") -> Iterator[Ranch]:
+    """Run `ranch up` with a ranch.toml whose stand-alone router has this port.
+
+    The data is temporary, unless it is in `folder`.
+    """
     environment = {name: text for name, text in os.environ.items() if not name.startswith("RANCH")}
-    with TemporaryDirectory() as data:
+    with nullcontext(folder) if folder else TemporaryDirectory() as data:
         Path(data, "ranch.toml").write_text(config)
         # A closing terminal would end `ranch up` while its nodes still write into the folder.
         command = ["env", "--ignore-signal=HUP", binary, "up"]
@@ -207,7 +216,7 @@ def run_ranch(binary: str, config: str, port: int) -> Iterator[Ranch]:
                 admin_key = Path(data, "admin.key").read_text().strip()
                 yield Ranch(port, admin_key, binary, data, up.pid)
             finally:
-                # The second signal skips the orderly stop, because the data is discarded.
+                # The second signal skips the orderly stop, which no measurement needs.
                 up.terminate()
                 up.send_signal(signal.SIGINT)
                 up.communicate()

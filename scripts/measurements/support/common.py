@@ -13,6 +13,9 @@ Case = TypeVar("Case")
 Figure = TypeVar("Figure")
 Name = TypeVar("Name")
 
+# A place for many files, which some disks take minutes to write and delete.
+IN_MEMORY = "/dev/shm"  # noqa: S108 (only the parent of a temporary directory)
+
 
 def positive(text: str) -> int:
     """Parse a whole number above 0."""

@@ -5,6 +5,7 @@ import re
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import accumulate
 from pathlib import Path
 
 TEXT_BYTES = 8 << 10
@@ -24,6 +25,12 @@ def _vocabulary() -> list[str]:
 
 # By falling frequency, which follows Zipf's law as in natural language.
 WORDS = _vocabulary()
+
+
+def make_lines(rng: random.Random, count: int) -> list[str]:
+    """Make lines of twelve words."""
+    weights = list(accumulate(1 / rank for rank in range(1, len(WORDS) + 1)))
+    return [" ".join(rng.choices(WORDS, cum_weights=weights, k=12)) for _ in range(count)]
 
 
 def any_word(question: str) -> str:

@@ -1,11 +1,7 @@
-"""A temporary etcd cluster, and its gRPC requests as bytes.
-
-A gRPC library would hide the socket, whose timestamps are measured.
-"""
+"""A temporary etcd cluster, and its gRPC requests as bytes."""
 
 import json
 import math
-import socket
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -13,66 +9,24 @@ from http import HTTPStatus
 from http.client import HTTPConnection
 from typing import Any
 
-from .client import connect
+from .grpc import END_STREAM, encode, encode_call
 from .network import SITES, Network
 from .peers import check_version
 from .processes import undisturbed
 
-DATA, HEADERS, SETTINGS, WINDOW_UPDATE = 0, 1, 4, 8
-END_STREAM, ACK, END_HEADERS = 1, 1, 4
 # The longest round trip for which etcd keeps its timeouts, which are meant for a local network.
 LOCAL_MS = 10
-
-
-def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
-    head = len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big")
-    return head + payload
-
-
-def _short(value: bytes) -> bytes:
-    """Encode fewer than 127 bytes with their length, for HPACK or protobuf."""
-    return bytes([len(value)]) + value
-
-
-def _call(stream: int, method: bytes, message: bytes, flags: int) -> bytes:
-    headers = {
-        b":method": b"POST",
-        b":scheme": b"http",
-        b":path": b"/etcdserverpb." + method,
-        b":authority": b"localhost",
-        b"content-type": b"application/grpc",
-    }
-    block = b"".join(b"\0" + _short(name) + _short(value) for name, value in headers.items())
-    body = len(message).to_bytes(5, "big") + message
-    return _frame(HEADERS, END_HEADERS, stream, block) + _frame(DATA, flags, stream, body)
+KV, WATCH = b"etcdserverpb.KV/", b"etcdserverpb.Watch/Watch"
 
 
 def put(number: int, key: bytes, value: bytes) -> bytes:
     """Encode the put with this number on its connection."""
-    message = b"\x0a" + _short(key) + b"\x12" + _short(value)
-    return _call(2 * number + 1, b"KV/Put", message, END_STREAM)
+    return encode_call(2 * number + 1, KV + b"Put", encode({1: key, 2: value}), END_STREAM)
 
 
 def watch(key: bytes) -> bytes:
     """Encode a watch as the first call of a connection."""
-    return _call(1, b"Watch/Watch", b"\x0a" + _short(b"\x0a" + _short(key)), 0)
-
-
-def has_message(frames: bytes) -> bool:
-    """Tell whether received frames include a message."""
-    while frames and frames[3] != DATA:
-        frames = frames[9 + int.from_bytes(frames[:3], "big") :]
-    return bool(frames)
-
-
-def connect_grpc(port: int) -> socket.socket:
-    """Open an HTTP/2 connection whose windows never fill."""
-    connection, window = connect(port), (1 << 30).to_bytes(4, "big")
-    preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + _frame(SETTINGS, 0, 0, b"\0\x04" + window)
-    connection.sendall(preface + _frame(WINDOW_UPDATE, 0, 0, window))
-    connection.recv(4096)
-    connection.sendall(_frame(SETTINGS, ACK, 0, b""))
-    return connection
+    return encode_call(1, WATCH, encode({1: encode({1: key})}), 0)
 
 
 def _timeouts(round_trip_ms: int) -> list[str]:

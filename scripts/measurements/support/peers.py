@@ -8,6 +8,7 @@ from functools import cache
 
 # The releases that the performance page names.
 VERSIONS_MIN = {"etcd": (3, 5), "nats-server": (2, 10), "postgres": (15, 0), "h2load": (1, 0)}
+VERSIONS_MIN |= {"git": (2, 39), "rsync": (3, 2), "rg": (13, 0), "sqlite3": (3, 40)}
 ADVICE = "docs/reference/performance.md says how to get it"
 
 

@@ -1,9 +1,11 @@
-"""The CPU time, disk writes and state of running processes."""
+"""The CPU time, memory, disk writes and state of running processes."""
 
 import os
+import resource
+import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event
 
@@ -12,14 +14,41 @@ POLL_S = 0.25
 FAULTS = {"T": "was paused", "Z": "exited", "X": "exited"}
 
 
-def _stat(pid: int) -> list[str]:
+def _stat(pid: int | str) -> list[str]:
     """Read the fields that follow the process's name, which may contain spaces."""
     return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
 
 
 def processor_seconds(pids: Iterable[int]) -> float:
     """Sum the processor time of processes."""
-    return sum(int(it[11]) + int(it[12]) for it in map(_stat, pids)) / os.sysconf("SC_CLK_TCK")
+    # The ids from clock_getcpuclockid(3), which Python lacks. /proc counts only in steps of 10 ms.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def is_runnable(pid: int) -> bool:
+    """Tell whether one of a process's threads runs, or waits for a core or the disk."""
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if _stat(f"{pid}/task/{thread.name}")[0] in {"R", "D"}:
+                return True
+    return False
+
+
+def peak_mib(pid: int) -> float:
+    """Return a process's highest resident memory since `reset_peak`."""
+    return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) / 1024
+
+
+def reset_peak(pid: int) -> float:
+    """Lower a process's peak to its current resident memory, and return that in MiB."""
+    Path(f"/proc/{pid}/clear_refs").write_text("5")
+    return peak_mib(pid)
+
+
+def raise_file_limit() -> None:
+    """Let this process and its future children open as many files as the system allows."""
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
 
 
 def idle_seconds() -> float:
