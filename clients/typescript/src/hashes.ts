@@ -3,18 +3,19 @@
 import { read } from './blobs.js';
 import { RanchError } from './errors.js';
 import { digest, type Part } from './parts.js';
-import type { Body } from './upload.js';
-import { Hasher, hash, hashOf as hashInPieces, PIECE_BYTES } from './xxh3.js';
+import { type Body, encoded } from './upload.js';
+import { Hasher, hash, hashOf as hashInPieces } from './xxh3.js';
 
 /** The hash of a request body or a response body. In a download, it covers the whole version. */
 export const HASH = 'x-ranch-hash';
+/** Hashing so many bytes takes about 10 ms, and a pause would need a copy of them. */
+const UNPAUSED_BYTES_MAX = 16 << 20;
 
 /** Hashes a large body in pieces, so that other work runs in between. */
 export async function hashOf(body: Body = ''): Promise<string> {
-  if (!(body instanceof Blob) && body.length <= PIECE_BYTES) {
-    return hash(typeof body === 'string' ? new TextEncoder().encode(body) : body);
-  }
-  return hashInPieces(body as BlobPart, read);
+  const bytes = encoded(body);
+  if (!(bytes instanceof Blob) && bytes.length <= UNPAUSED_BYTES_MAX) return hash(bytes);
+  return hashInPieces(bytes as BlobPart, read);
 }
 
 /** The error for a transfer whose bytes differ from their hash. */

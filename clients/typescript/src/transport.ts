@@ -6,7 +6,7 @@ import type { Connection } from './connection.js';
 import { type Answer, isWebPage, RanchError, refusal, UnavailableError } from './errors.js';
 import { HASH, hashOf } from './hashes.js';
 import { type Route, Routers } from './routers.js';
-import { type Body, type BodyOptions, upload } from './upload.js';
+import { type Body, type BodyOptions, prepared, upload } from './upload.js';
 import { Watchdog } from './watchdog.js';
 import { Hasher } from './xxh3.js';
 
@@ -369,19 +369,20 @@ export class Transport {
     request: Request,
     signal: AbortSignal | undefined,
   ): Promise<Failure> {
+    const body = prepared(request.body);
     // The commit verifies the parts of an upload.
     const hasHash = !request.path.startsWith('uploads/');
-    const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(request.body) }) };
+    const headers = { ...request.headers, ...(hasHash && { [HASH]: await hashOf(body) }) };
     // Admin requests may contain keys.
     const mayCompress = this.#offersGzip.has(route) && !request.path.startsWith('admin/');
-    const gzip = mayCompress && (await compressed(request.body));
+    const gzip = mayCompress && (await compressed(body));
     if (gzip) {
       const packed = { ...request, body: gzip.body, headers: { ...headers, ...gzip.headers } };
       const reply = await this.#exchange(route, packed, signal);
       // A router that refuses damaged or unsupported gzip has changed nothing.
       if (reply instanceof ConnectionError || ![400, 415].includes(reply.status)) return reply;
     }
-    return this.#exchange(route, { ...request, headers }, signal);
+    return this.#exchange(route, { ...request, headers, body }, signal);
   }
 
   async #exchange(route: Route, request: Request, signal?: AbortSignal): Promise<Failure> {

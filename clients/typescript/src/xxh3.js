@@ -161,9 +161,17 @@ export class Hasher {
 
   /** @param {Uint8Array} bytes */
   update(bytes) {
+    const input = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     for (let at = 0; at < bytes.length;) {
       // The last block is treated differently, so a full one waits for more bytes.
       if (this.#end === this.#buffer.length) this.#addBlock();
+      if (this.#end === STRIPE_BYTES && at + BLOCK_BYTES < bytes.length) {
+        for (; at + BLOCK_BYTES < bytes.length; at += BLOCK_BYTES) {
+          accumulate(this.#sums, input, at, at + BLOCK_BYTES);
+          scramble(this.#sums);
+        }
+        this.#buffer.set(bytes.subarray(at - STRIPE_BYTES, at));
+      }
       const piece = bytes.subarray(at, at + this.#buffer.length - this.#end);
       this.#buffer.set(piece, this.#end);
       this.#end += piece.length;

@@ -76,7 +76,7 @@ def stored_parts(
     path: str, params: dict[str, str], patience: float
 ) -> Steps[tuple[int, list[Part]]]:
     """Return the revision and the parts of a version, or no parts if the server refuses."""
-    request = Request("GET", f"parts/{encode(path)}", {**params, "digest": "sha256"})
+    request = Request("GET", f"parts/{encode(path)}", params)
     try:
         answer = document((yield from success(request, patience)), "parts")
     except UnavailableError:

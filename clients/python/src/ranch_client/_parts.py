@@ -6,10 +6,11 @@ for such cuts have their own hash functions, so NumPy computes that of proto/src
 
 from __future__ import annotations
 
-import hashlib
 import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, BinaryIO
+
+from blake3 import blake3
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -47,8 +48,8 @@ class Part:
 
 
 def digest(data: bytes) -> str:
-    """Return the digest that the server lists for a part."""
-    return hashlib.sha256(data).hexdigest()[:32]
+    """Return the digest that the server has stored for a part. It must compute any other."""
+    return blake3(data).hexdigest(16)
 
 
 def first_length(data: bytes) -> int:

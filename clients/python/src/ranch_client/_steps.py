@@ -46,6 +46,7 @@ PATIENCE_MAX_S = 540.0
 _TEMPORARY = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
 _DISK_FULL = 507
 # A body is sent in pieces, because the timeout of an asynchronous client applies to each piece.
+# Larger pieces cost less CPU time, so they grow with the timeout.
 _PIECE_BYTES = 16 << 10
 # The most that the buffers of a connection hold, in MiB.
 _BUFFERED_MIB_MAX = 4
@@ -118,24 +119,25 @@ class Request:
             timeout=timeout,
             extensions={APPLIED_SINCE: self.applied_since},
         )
-        request.stream = Pieces(self.packed or self.content or b"")
+        request.stream = Pieces(self.packed or self.content or b"", int(factor) * _PIECE_BYTES)
         return request
 
 
 class Pieces(httpx.SyncByteStream, httpx.AsyncByteStream):
     """A request body that knows how much of it has left."""
 
-    def __init__(self, content: bytes) -> None:
+    def __init__(self, content: bytes, piece_bytes: int) -> None:
         self._content = content
+        self._piece_bytes = piece_bytes
         self.sent_bytes = 0
         # Whether the last piece may have left. Until then, the server cannot apply the request.
-        self.is_sent = len(content) <= _PIECE_BYTES
+        self.is_sent = len(content) <= self._piece_bytes
 
     def __iter__(self) -> Iterator[bytes]:
-        for start in range(0, len(self._content), _PIECE_BYTES):
+        for start in range(0, len(self._content), self._piece_bytes):
             self.sent_bytes = start
-            self.is_sent = start + _PIECE_BYTES >= len(self._content)
-            yield self._content[start : start + _PIECE_BYTES]
+            self.is_sent = start + self._piece_bytes >= len(self._content)
+            yield self._content[start : start + self._piece_bytes]
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         for piece in self:
