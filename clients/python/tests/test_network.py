@@ -14,9 +14,11 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
+import httpx
 import pytest
 
 from ranch_client import Append, AsyncRanch, Ranch, RanchError, Read, UnavailableError
@@ -117,6 +119,8 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "edit": lambda it: it.ranch.edit("a", lambda text: text + "!") > it.first,
     "delete": lambda it: [it.ranch.delete(path) for path in ("a", "none")],
     "list": lambda it: [entry.path for entry in it.ranch.list()],
+    "list_folder": lambda it: it.ranch.list_folder(),
+    "snapshot": lambda it: [entry.text for entry in it.ranch.snapshot(texts=True).entries],
     "batch": lambda it: [one.text for one in it.ranch.batch([Append("a", "hay"), Read("a")])],
     "search": lambda it: [hit.path for hit in it.ranch.search("two")],
     "watch": watch,
@@ -137,6 +141,9 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "add_key": add_key,
     "keys": lambda it: it.key_id in [key.id for key in it.admin.keys("demo")],
     "revoke_key": lambda it: [it.admin.revoke_key("demo", key) for key in (it.key_id, "none")],
+    "add_child_key": lambda it: it.ranch.add_child_key(it.name).label == it.name,
+    "child_keys": lambda it: [key.id == it.key_id for key in it.ranch.child_keys()],
+    "revoke_child_key": lambda it: [it.ranch.revoke_child_key(key) for key in (it.key_id, "none")],
 }
 
 
@@ -145,14 +152,24 @@ def connect(url: str | None = None, key: str | None = None, **settings: Any) -> 
     return Ranch(url, key, verify=False, **settings)
 
 
+def add_tenant(name: str) -> str:
+    """Return the key of a new tenant."""
+    url, admin_key = os.environ["RANCH_URL"], os.environ["RANCH_ADMIN_KEY"]
+    with httpx.Client(headers={"Authorization": admin_key}, verify=False, timeout=60) as admin:  # noqa: S501
+        added = admin.post(f"{url}/api/v2/admin/tenants/add", json={"tenant_id": name})
+    return str(added.json()["api_key"])
+
+
 @contextmanager
 def prepare(row: str, url: str | None, **settings: Any) -> Iterator[tuple[Case, Callable[[], Any]]]:
     """Prepare a row. Also return a function that reads all that the row may change."""
     name, admin_key = f"network-{uuid.uuid4()}", os.environ["RANCH_ADMIN_KEY"]
+    # A tenant may create only 100 child keys an hour.
+    tenant, own_key = (name, add_tenant(name)) if "child" in row else ("demo", None)
     with (
-        connect(phext=name) as direct,
+        connect(key=own_key, phext=name) as direct,
         connect(key=admin_key) as direct_admin,
-        connect(url, phext=name, **settings) as ranch,
+        connect(url, own_key, phext=name, **settings) as ranch,
         connect(url, admin_key, **settings) as admin,
     ):
         first = direct.write("a", "one")
@@ -160,17 +177,20 @@ def prepare(row: str, url: str | None, **settings: Any) -> Iterator[tuple[Case, 
         has_keys = "key" in row
 
         def keys() -> list[str]:
-            found = direct_admin.keys("demo") if has_keys else []
+            found = direct_admin.keys(tenant) if has_keys else []
             return [key.id for key in found if key.label == name]
 
         def state() -> object:
             scrolls = [(it.path, it.size, bool(it.ttl_s)) for it in direct.list()]
             return scrolls, [len(list(direct.history(it[0]))) for it in scrolls], len(keys())
 
-        key_id = direct_admin.add_key("demo", label=name).id if has_keys else ""
+        key_id = ""
+        if has_keys:
+            add = direct.add_child_key if own_key else partial(direct_admin.add_key, tenant)
+            key_id = add(label=name).id
         yield Case(ranch, admin, name, first, key_id), state
         for key_id in keys():
-            direct_admin.revoke_key("demo", key_id)
+            direct_admin.revoke_key(tenant, key_id)
 
 
 @pytest.fixture(scope="module")

@@ -75,7 +75,8 @@ async function read(
     const results = await ranch.batch(reads, { ...options, atomic: false });
     return new Map(entries.map((entry, index) => [entry, results[index]]));
   } catch (error) {
-    if (error instanceof RanchError && error.status === 413) return new Map();
+    if (error instanceof RanchError && error.status === 413 && error.kind !== 'not-ranch')
+      return new Map();
     throw error;
   }
 }

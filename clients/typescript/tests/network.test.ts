@@ -41,6 +41,8 @@ interface Case {
   name: string;
   first: number;
   keyId: string;
+  /** The key of `ranch`, unless it is the default one. */
+  ownKey?: string;
   /** Reads all that the row may change. */
   state(): Promise<unknown>;
 }
@@ -68,6 +70,9 @@ const ROWS: Record<string, (it: Case) => Promise<unknown>> = {
   merge: async (it) => (await it.ranch.merge('a', 'one', it.first)).text,
   delete: async ({ ranch }) => [await ranch.delete('a'), await ranch.delete('none')],
   list: ({ ranch }) => all(ranch.list(), pathOf),
+  listFolder: ({ ranch }) => ranch.listFolder(),
+  snapshot: async ({ ranch }) =>
+    (await ranch.snapshot('', { texts: true })).entries.map((it) => it.text),
   batch: async ({ ranch }) => (await ranch.batch([{ op: 'append', path: 'a', text: '!' }])).length,
   search: ({ ranch }) => all(ranch.search('two'), pathOf),
   watch: ({ ranch }) => all(ranch.watch('', { since: 0 }), pathOf, 2),
@@ -97,27 +102,48 @@ const ROWS: Record<string, (it: Case) => Promise<unknown>> = {
     await admin.revokeKey('demo', keyId),
     await admin.revokeKey('demo', 'none'),
   ],
+  addChildKey: async ({ ranch, name }) => (await ranch.addChildKey(name)).label === name,
+  childKeys: async ({ ranch, keyId }) => (await ranch.childKeys()).map((key) => key.id === keyId),
+  revokeChildKey: async ({ ranch, keyId }) => [
+    await ranch.revokeChildKey(keyId),
+    await ranch.revokeChildKey('none'),
+  ],
 };
+
+/** Returns the key of a new tenant. */
+async function addTenant(name: string): Promise<string> {
+  const response = await fetch(`${process.env.RANCH_URL}/api/v2/admin/tenants/add`, {
+    method: 'POST',
+    headers: { Authorization: `Bearer ${process.env.RANCH_ADMIN_KEY}` },
+    body: JSON.stringify({ tenant_id: name }),
+  });
+  return (await response.json()).api_key;
+}
 
 async function prepare(row: string, settings: Settings): Promise<Case> {
   const [name, key] = [`network-${randomUUID()}`, process.env.RANCH_ADMIN_KEY];
-  const [direct, directAdmin] = [new Ranch({ phext: name }), new Ranch({ key })];
+  // A tenant may create only 100 child keys an hour.
+  const [tenant, ownKey] = /child/i.test(row) ? [name, await addTenant(name)] : ['demo'];
+  const own = { key: ownKey, phext: name };
+  const [direct, directAdmin] = [new Ranch(own), new Ranch({ key })];
   const first = await direct.write('a', 'one');
   await direct.batch([
     { op: 'append', path: 'a', text: ' two' },
     { op: 'append', path: 'dir/b', text: 'three' },
   ]);
   const hasKeys = /key/i.test(row);
-  const keyId = hasKeys ? (await directAdmin.addKey('demo', { label: name })).id : '';
+  const add = () =>
+    ownKey ? direct.addChildKey(name) : directAdmin.addKey(tenant, { label: name });
+  const keyId = hasKeys ? (await add()).id : '';
   const state = async () => {
     const scrolls = await all(direct.list(), async ({ path, size, ttlS }) => {
       return [path, size, Boolean(ttlS), await all(direct.history(path), (it) => it.op)];
     });
-    const keys = hasKeys ? await directAdmin.keys('demo') : [];
+    const keys = hasKeys ? await directAdmin.keys(tenant) : [];
     return [await Promise.all(scrolls), keys.filter((it) => it.label === name).length];
   };
-  const [ranch, admin] = [new Ranch({ ...settings, phext: name }), new Ranch({ ...settings, key })];
-  return { ranch, admin, name, first, keyId, state };
+  const [ranch, admin] = [new Ranch({ ...settings, ...own }), new Ranch({ ...settings, key })];
+  return { ranch, admin, name, first, keyId, ownKey, state };
 }
 
 /** The result and the state of each row without a fault. */
@@ -138,7 +164,8 @@ async function checkRows(check: (row: string, call: Call, relay: Relay) => Promi
 
 test('every method is in the table', () => {
   const methods = Object.getOwnPropertyNames(Ranch.prototype);
-  assert.deepEqual(new Set(methods), new Set(['constructor', ...Object.keys(ROWS)]));
+  // `close` sends no request.
+  assert.deepEqual(new Set(methods), new Set(['constructor', 'close', ...Object.keys(ROWS)]));
 });
 
 for (const rule of PASSING) {
@@ -167,7 +194,10 @@ for (const [rule, cause] of Object.entries(FAILING)) {
       if (result instanceof Error) {
         assert.match(result.message, cause);
         assert.deepEqual(await it.state(), before);
-        const [ranch, admin] = [{ phext: it.name }, { key: process.env.RANCH_ADMIN_KEY }];
+        const [ranch, admin] = [
+          { key: it.ownKey, phext: it.name },
+          { key: process.env.RANCH_ADMIN_KEY },
+        ];
         const url = relay.url;
         result = await call({
           ...it,

@@ -72,7 +72,7 @@ class WithTexts:
         try:
             results = yield from self._operations.batch(reads, atomic=False, at=self._pages.at)
         except RanchError as error:
-            if error.status != httpx.codes.REQUEST_ENTITY_TOO_LARGE:
+            if error.status != httpx.codes.REQUEST_ENTITY_TOO_LARGE or error.kind == "not-ranch":
                 raise
             return {}
         return dict(zip(paths, results, strict=True))
