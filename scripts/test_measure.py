@@ -16,6 +16,9 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
+from measurements.jobs.inputs import Inputs  # noqa: E402
+from measurements.jobs.meter import Cost  # noqa: E402
+from measurements.jobs.report import Sizes, cell  # noqa: E402
 from measurements.support.cluster import builds  # noqa: E402
 from measurements.support.figures import HEADER, derive  # noqa: E402
 from measurements.support.processes import POLL_S, undisturbed  # noqa: E402
@@ -60,6 +63,23 @@ class Results(unittest.TestCase):
         self.assertEqual(lost((50, 20), (96, 10.9)), "")
         self.assertEqual(lost((50, 20), (94, 10.9)), "rate")
         self.assertEqual(lost((50, 20), (94, 11.1)), "rate, p99")
+
+    def test_a_job_is_marked_if_its_median_exceeds_a_limit(self) -> None:
+        def rounds(*ms: tuple[int, int]) -> list[Sizes]:
+            return [Sizes(*(Cost(servers_s=it / 1000) for it in sizes)) for sizes in ms]
+
+        peer = rounds((1, 10), (1, 20), (1, 10))
+        ours = rounds((10, 110), (20, 220), (10, 900))
+        self.assertEqual(cell(ours, peer), "11× (220 ms, ↑11, 0 MiB)")
+        ours = rounds((10, 160), (10, 320), (10, 100))
+        self.assertEqual(cell(ours, peer), "**16×** (160 ms, **↑16**, 0 MiB)")
+        self.assertEqual(cell(ours, None), "failed")
+
+    def test_the_inputs_of_jobs_depend_only_on_the_seed(self) -> None:
+        first, again, other = (Inputs(100, seed) for seed in (1, 1, 2))
+        first.sample("an earlier job", 5)
+        self.assertEqual(first.sample("a job", 5), again.sample("a job", 5))
+        self.assertNotEqual(first.notes, other.notes)
 
     def test_several_baselines_have_distinct_names(self) -> None:
         self.assertEqual(list(builds([])), ["Ranch"])

@@ -8,15 +8,18 @@ Each job runs at two sizes, ten times apart, and its result is checked. A cell s
   ↑9.8    the growth: the CPU time divided by that for the smaller size; bold above 15
   45 MiB  the client's peak resident memory, plus the rise of the servers' memory to its peak
 
-Ranch has three nodes and a router, and etcd three members. The other peers keep one copy, and all
-local files are in memory. In each round, the jobs of a size share new clusters. A flush or a
-compaction therefore counts for the job that triggers it. The notes have about 2 KB each.
+Ranch has three nodes and a router, and etcd three members. The other peers keep one copy. SQLite
+and rsync's large files are on disk, and all other local files in memory. Notes have about 2 KB.
+
+In each round, the jobs of a size share new clusters. Ranch postpones flushes and compactions by
+seconds, so they may hit a later job. They count only for jobs that write in bulk, because any other
+job would merely inherit them. --details shows them for all jobs, as "storage".
 
 HTTP, MCP and etcd's gRPC have minimal clients, whose memory does not count. A library's program
-starts before each job, and warms up with a few requests and the smaller size. Commands
-count with their start. If a job has one for each call, they are compared with etcdctl or sqlite3.
-MCP cannot watch with texts, and always searches with match=auto. For latency, see `transfer-times`
-and `watch`, and for semantic search, `meaning`.
+starts before each job, and warms up with a few requests and the smaller size. Commands count with
+their start. If a job has one for each call, they are compared with etcdctl or sqlite3. MCP cannot
+watch with texts, and always searches with match=auto. For latency, see `transfer-times` and
+`watch`, and for semantic search, `meaning`.
 
 Needs etcd, git, rsync, ripgrep, sqlite3, GNU time, and the tools that scripts/clients installs.
 """
@@ -29,6 +32,7 @@ from argparse import ArgumentParser
 from collections import deque
 from collections.abc import Iterator
 from contextlib import ExitStack, nullcontext
+from dataclasses import replace
 from pathlib import Path
 from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory
@@ -37,14 +41,14 @@ from measurements.support.common import add_count
 from measurements.support.peers import check_version
 from measurements.support.processes import raise_file_limit
 
-from .catalogue import INTERFACES, JOBS, Job
+from .catalogue import BULK_WRITES, INTERFACES, JOBS, Job
 from .inputs import Inputs
 from .interfaces import application
 from .report import Sizes, print_details, print_summary
 from .trial import LIBRARIES, Trial, World
 
 # With fewer notes, the smaller size would have no calls.
-NOTES_MIN = 1_000
+NOTES_MIN = 2_000
 PROGRAMS = {"git": "git", "rsync": "rsync", "ripgrep": "rg", "sqlite3": "sqlite3"}
 PROGRAMS |= {"etcd": "etcd", "etcdctl": "etcd"}
 
@@ -84,7 +88,7 @@ def measure(job: Job, client: str, worlds: list[World], programs: Path) -> Sizes
         trials = [Trial(world, client, process) for world in worlds]
         for trial in trials:
             job.run(trial)
-    sizes = Sizes(*(trial.cost for trial in trials))
+    sizes = Sizes(*(replace(it.cost, counts_storage=job.name in BULK_WRITES) for it in trials))
     figures = f"{sizes.small.ms:,.1f} and {sizes.large.ms:,.1f} ms"
     print(f"{job.name}, {client}: {figures}, in {time.monotonic() - began:.1f} s", file=sys.stderr)
     return sizes

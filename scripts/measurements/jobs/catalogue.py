@@ -17,6 +17,10 @@ ALL = " ".join(INTERFACES)
 NO_MCP, NO_CLI = "http cli python typescript", "http python typescript mcp"
 API, CLIENTS = "http python typescript", "cli python typescript"
 
+# The jobs that fill write buffers.
+BULK_WRITES = {"start", "restore", "batch-write", "undo", "copy", "move", "delete", "revert"}
+BULK_WRITES |= {"edit", "upload", "import", "sync-up"}
+
 
 class Job(NamedTuple):
     """`title` may name the attributes of `Inputs`. Of two peers, the second is for the commands."""
@@ -42,13 +46,12 @@ JOBS = [
     Job("restore", "restore the backup", "cli", "etcdctl", files.restore),
     Job("idle", "idle for a second", "cli", "etcdctl", files.idle),
     Job("list", "list all paths", ALL, "etcd", scrolls.list_all),
-    Job("level", "list {calls:,} subfolders", API, "etcd", scrolls.list_level),
+    Job("level", "list {folders:,} subfolders", API, "etcd", scrolls.list_level),
     Job("export", "list or export with texts", CLIENTS, "etcd", files.export),
     Job("watch", "watch from the start", ALL, "etcd", scrolls.watch),
     Job("read", "read {calls:,} notes singly", ALL, ETCD, scrolls.read),
     Job("batch-read", "read all in batches", API, "etcd", scrolls.read_batches),
     Job("write", "write {calls:,} notes singly", ALL, ETCD, scrolls.write),
-    Job("batch-write", "write all in batches", API, "etcd", scrolls.write_batches),
     Job("append", "append {calls:,} lines", ALL, ETCD, scrolls.append),
     Job("merge", "merge {calls:,} edits", NO_CLI, "git", scrolls.merge),
     Job("lock", "lock {calls:,} times", ALL, ETCD, scrolls.lock),
@@ -60,6 +63,7 @@ JOBS = [
     Job("diff", "list {tenth:,} differences", NO_MCP, "git", scrolls.diff),
     Job("patch", "print them as a patch", "cli", "git", scrolls.patch),
     Job("undo", "undo an agent's {tenth:,} edits", ALL, "git", scrolls.undo),
+    Job("batch-write", "write all in batches", API, "etcd", scrolls.write_batches),
     Job("copy", "copy the folder", ALL, "etcd", scrolls.copy),
     Job("move", "move the folder", ALL, "etcd", scrolls.move),
     Job("delete", "delete the folder", ALL, "etcd", scrolls.delete),

@@ -20,7 +20,7 @@ def _changed(data: bytes, insertion: bytes) -> bytes:
 
 def edit(trial: Trial) -> None:
     """Replace a word. The commands and rsync get a local file that already has the new one."""
-    store, text = trial.new_store(), trial.inputs.long_text("edit").encode()
+    store, text = trial.new_store(on_disk=True), trial.inputs.long_text("edit").encode()
     store.put_file("book.md", _changed(text, b" before "))
     edited = store.local / "book.md"
     edited.write_bytes(_changed(text, b" afterwards "))
@@ -41,7 +41,7 @@ def _uploaded(_trial: Trial) -> dict[str, Store]:
 
 
 def upload(trial: Trial) -> None:
-    store = trial.shared(_uploaded)[trial.client] = trial.new_store()
+    store = trial.shared(_uploaded)[trial.client] = trial.new_store(on_disk=True)
     _upload(trial, store, trial.inputs.file(trial.client))
 
 
@@ -53,7 +53,7 @@ def upload_changed(trial: Trial) -> None:
 
 
 def _stored_file(trial: Trial) -> tuple[Store, bytes]:
-    store, data = trial.new_store(), trial.inputs.file("download")
+    store, data = trial.new_store(on_disk=True), trial.inputs.file("download")
     store.put_file(FILE, data)
     return store, data
 
@@ -230,4 +230,6 @@ def restore_in_place(trial: Trial) -> None:
 
 def restore(trial: Trial) -> None:
     store, backup = trial.shared(_backed_up)
-    expect(min(trial.step(store, "restore", backup), trial.inputs.count), trial.inputs.count)
+    restored = trial.step(store, "restore", backup)
+    # etcd counts a few keys for itself.
+    expect(min(restored, trial.inputs.count), trial.inputs.count)

@@ -18,7 +18,8 @@ class Inputs:
 
     def __init__(self, count: int, seed: int) -> None:
         self.count, self._seed = count, seed
-        self.calls, self.tenth, self.versions = count // 100, count // 10, count // 2
+        self.calls, self.tenth, self.versions = count // 200, count // 10, count // 2
+        self.folders = count // NOTES_PER_FOLDER
         self.changes, self.ignored = 3 * count, 2 * count
         self.text_mb, self.file_mb = count / 1_000, count / 250
 

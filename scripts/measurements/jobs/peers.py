@@ -191,7 +191,7 @@ class Rsync(Client[Store]):
     """rsync between two local folders, with the delta transfer that it uses over a network."""
 
     def _run(self, source: str | Path, target: str | Path) -> None:
-        command = ["rsync", "--archive", "--no-whole-file", "--mkpath", "--modify-window=-1"]
+        command = ["rsync", "-a", "--no-whole-file", "--mkpath", "--modify-window=-1", "--fsync"]
         run_command(self.cost, [*command, source, target], self.store.root, {})
 
     def edit(self, path: str, _old: str, _new: str, edited: Path) -> None:

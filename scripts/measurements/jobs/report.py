@@ -73,7 +73,7 @@ def print_summary(jobs: list[Job], interfaces: list[str], inputs: Inputs, result
 
 def print_details(jobs: list[Job], results: Results) -> None:
     """Print a row for each job and client, with the ranges of the rounds."""
-    times = "small, ms", "large, ms", "client's part, ms", "growth", "ratio to the peer"
+    times = "small, ms", "large, ms", "client, ms", "storage, ms", "growth", "ratio to the peer"
     table("job", "client", *times, "client, MiB", "servers, MiB", "added, MiB")
     by_name = {job.name: job for job in jobs}
     for (name, client), rounds in results.items():
@@ -85,6 +85,7 @@ def print_details(jobs: list[Job], results: Results) -> None:
             _number(median(it.small.ms for it in rounds)),
             spread([it.ms for it in large], 1),
             _number(median(1000 * it.client_s for it in large)),
+            _number(median(1000 * it.storage_s for it in large)),
             spread(_growths(rounds), 1),
             spread(_ratios(rounds, theirs), 1) if theirs else "",
             round(median(it.client_mib for it in large)),

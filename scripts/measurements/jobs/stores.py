@@ -73,8 +73,8 @@ class EtcdCluster:
 class Store:
     """Texts by path, in a folder unless a subclass has a better place."""
 
-    def __init__(self, scratch: Path) -> None:
-        self.root = Path(mkdtemp(dir=scratch))
+    def __init__(self, scratch: Path, disk: Path | None = None) -> None:
+        self.root = Path(mkdtemp(dir=disk or scratch))
         # The user's files, which a job transfers from or to the store.
         self.local = Path(mkdtemp(dir=scratch))
 

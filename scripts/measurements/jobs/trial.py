@@ -44,6 +44,7 @@ class World:
     def __init__(self, stack: ExitStack, inputs: Inputs) -> None:
         self._stack, self.inputs = stack, inputs
         self.scratch = Path(stack.enter_context(TemporaryDirectory(dir=IN_MEMORY)))
+        self._disk = Path(stack.enter_context(TemporaryDirectory()))
         self.shared = defaultdict[str, dict[object, Any]](dict)
 
     @cached_property
@@ -54,13 +55,17 @@ class World:
     def _etcd(self) -> EtcdCluster:
         return EtcdCluster(self._stack)
 
-    def new_store(self, system: str) -> Store:
-        """Make an empty store."""
+    def new_store(self, system: str, *, on_disk: bool) -> Store:
+        """Make an empty store. `on_disk` is for a folder, which is otherwise in memory."""
         if system == "Ranch":
             return RanchStore(self.scratch, self._ranch)
         if system == "etcd":
             return EtcdStore(self.scratch, self._etcd)
-        return {"git": GitStore, "files": Store, "SQLite": SqliteStore}[system](self.scratch)
+        if system == "SQLite":
+            return SqliteStore(self._disk)
+        if system == "git":
+            return GitStore(self.scratch)
+        return Store(self.scratch, self._disk if on_disk else None)
 
 
 @dataclass
@@ -80,9 +85,9 @@ class Trial:
         """The inputs of this size."""
         return self.world.inputs
 
-    def new_store(self, texts: Texts | None = None) -> Store:
+    def new_store(self, texts: Texts | None = None, *, on_disk: bool = False) -> Store:
         """Make a store in the client's system."""
-        store = self.world.new_store(CLIENTS[self.client][0])
+        store = self.world.new_store(CLIENTS[self.client][0], on_disk=on_disk)
         if texts:
             store.put(texts)
         return store

@@ -25,6 +25,16 @@ def processor_seconds(pids: Iterable[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
+def thread_seconds(pids: Iterable[int], name_prefix: str) -> float:
+    """Sum the processor time of the running threads whose names have a prefix."""
+    ns = 0
+    for thread in (it for pid in pids for it in Path(f"/proc/{pid}/task").iterdir()):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if (thread / "comm").read_text().startswith(name_prefix):
+                ns += int((thread / "schedstat").read_text().split()[0])
+    return ns / 1e9
+
+
 def is_runnable(pid: int) -> bool:
     """Tell whether one of a process's threads runs, or waits for a core or the disk."""
     for thread in Path(f"/proc/{pid}/task").iterdir():
