@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+from contextlib import suppress
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import TYPE_CHECKING, Any
@@ -92,7 +93,8 @@ class Server:
                     server.received.append(received)
                     answer = server.answers.pop(0)
                 if answer is SILENT:
-                    self.rfile.read()
+                    with suppress(ConnectionResetError):
+                        self.rfile.read()
                 if answer is DROPPED or answer is SILENT:
                     return
                 self.send_response(answer.status)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from concurrent import futures
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import anyio
@@ -49,8 +50,10 @@ class Watches:
     @contextmanager
     def reading(self, response: httpx.Response) -> Iterator[None]:
         """Make reads fail at the end. Closing a socket does not wake a thread that waits for it."""
-        connection = response.extensions["network_stream"].get_extra_info("socket")
-        with self._interrupted_by(lambda: shut_down(connection)):
+        # A response that an application's tests have mocked has no socket.
+        stream = response.extensions.get("network_stream")
+        connection = stream and stream.get_extra_info("socket")
+        with self._interrupted_by(partial(shut_down, connection) if connection else lambda: None):
             yield
 
     def pause(self, seconds: float) -> None:
