@@ -22,9 +22,12 @@ mod scan;
 mod shortlist;
 mod typos;
 
+use prost::Message;
+
 use crate::collector::{Order, SortKey};
 use crate::cursor::{self, CursorError};
 use crate::query::Query;
+use crate::ranking::LaterPage;
 use crate::search::LIMIT_MAX;
 use formula::Statistics;
 use question::Question;
@@ -101,6 +104,27 @@ impl AnySearch {
     /// As [`crate::Search::is_repeated`].
     pub(crate) fn is_repeated(&self) -> bool {
         self.cursor.statistics.is_some()
+    }
+
+    /// The page, if it continues after a result and after all rewarded texts.
+    pub fn later_page(&self) -> Option<LaterPage> {
+        let (mut cursor, order) = (self.cursor.clone(), self.order);
+        let after = cursor.last.take().filter(|last| {
+            self.is_repeated()
+                && cursor.last_rewarded.iter().all(|it| order.compare(last, it).is_gt())
+        })?;
+        let wanted = shortlist::capacity(self) + self.delivered.len() + 1;
+        Some(LaterPage { series: cursor.encode_to_vec(), order, after, wanted })
+    }
+
+    /// The shortlist of a later page, from its results in a [`crate::Ranking`].
+    pub fn shortlist(&self, results: &[crate::Ranked]) -> Shortlist<'_> {
+        let mut shortlist =
+            Shortlist::new(self, self.cursor.statistics.clone().unwrap_or_default());
+        for result in results {
+            shortlist.add_scored(result.place.parts(), result.slots);
+        }
+        shortlist
     }
 
     /// As [`crate::Search::scan`].

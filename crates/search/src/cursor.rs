@@ -62,6 +62,10 @@ pub(crate) struct Cursor {
     /// `end`.
     #[prost(message, required, tag = "5")]
     pub(crate) statistics: Statistics,
+    /// Whether time ran out while a page in the order `Newest` also read the texts for a
+    /// [`crate::Ranking`]. Later pages then read only what they need themselves.
+    #[prost(bool, tag = "6")]
+    pub(crate) is_slow: bool,
 }
 
 impl Cursor {

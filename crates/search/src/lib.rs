@@ -24,7 +24,7 @@
 //!
 //! Several threads can each scan a part of the keys; [`Scanner::merge`] joins their results. A scan
 //! that runs out of time stops, within a large text too, and [`Page::next`] continues it. An
-//! [`Index`] tells which texts the scan can skip.
+//! [`Index`] tells which texts the scan can skip, and a [`Ranking`] does so for later pages.
 //!
 //! An [`AnySearch`] ranks the texts that have any word of a question. A [`Plan`] combines both
 //! kinds of search. A [`MeaningSearch`] also ranks by the [`Vector`]s of [`passages`].
@@ -32,7 +32,7 @@
 //! Invariants:
 //! - A word matches the same text whether the text is ASCII and searched as it is (`window.rs`), or
 //!   is folded first (`fold.rs`).
-//! - Memory does not depend on the number of matches (`collector.rs`).
+//! - Memory is bounded, whatever the number of matches (`collector.rs`, `ranking.rs`).
 //! - Pages of one search neither repeat nor omit a text that did not change (`search.rs`).
 //! - A page is the same with and without an index (`index/selection.rs`, `index/question.rs`).
 
@@ -53,6 +53,7 @@ mod pieces;
 mod plan;
 mod query;
 mod rank;
+mod ranking;
 mod scan;
 mod search;
 mod snippet;
@@ -84,6 +85,7 @@ pub use passages::{
 pub use pieces::{estimate_tokens, halves, pieces};
 pub use plan::{Mode, Plan, Request};
 pub use query::{QUERY_BYTES_MAX, QUESTION_BYTES_MAX, Query, QueryError, TERMS_MAX};
+pub use ranking::{LaterPage, Ranked, Ranking};
 pub use scan::{Scan, Scanner};
 pub use search::{Hit, LIMIT_MAX, Page, Search};
 pub use vector::{DIMENSIONS_MAX, Vector};

@@ -3,8 +3,9 @@
 use std::ops::{ControlFlow, Range};
 
 use crate::collector::{Collector, Match, Order, SortKey};
-use crate::cursor::Position;
+use crate::cursor::{Cursor, Position};
 use crate::rank::{Formula, Statistics};
+use crate::ranking::Ranking;
 use crate::search::{Hit, Page, Search};
 use crate::snippet;
 use crate::text_state::{Effort, TextState};
@@ -51,6 +52,8 @@ pub struct Scan<'a> {
     windows: Windows,
     text: TextState,
     collector: Collector,
+    /// Present for a later page, as long as no result is left out.
+    pub(crate) ranking: Option<Ranking>,
     statistics: Statistics,
     final_formula: Option<Formula>,
     /// Where time ran out.
@@ -70,6 +73,7 @@ impl<'a> Scan<'a> {
             text: TextState::default(),
             // One extra match shows whether there is a next page.
             collector: Collector::new(search.order, search.limit + 1),
+            ranking: search.later_page().map(Ranking::new),
             statistics: Statistics::default(),
             final_formula: search.final_formula(),
             stopped: None,
@@ -89,7 +93,8 @@ impl<'a> Scan<'a> {
         let Self { search, collector, mut statistics, final_formula, stopped, .. } = self;
         if stopped.is_some() && search.is_repeated() {
             // Return no results yet, because the texts that were not reached may have better ones.
-            let next = Some(search.cursor.to_text());
+            let is_slow = search.order == Order::Newest;
+            let next = Some(Cursor { is_slow, ..search.cursor.clone() }.to_text());
             return Ok(Page { hits: Vec::new(), next, is_complete: false });
         }
         statistics.add(&search.cursor.statistics);
@@ -109,6 +114,11 @@ impl<'a> Scan<'a> {
         Ok(Page { hits, next, is_complete })
     }
 
+    /// The results of this and the following pages, if the scan has seen them all.
+    pub fn take_ranking(&mut self) -> Option<Ranking> {
+        self.ranking.take().filter(|_| self.stopped.is_none()).map(Ranking::finish)
+    }
+
     /// The first key that was not searched to its end, if time ran out.
     pub(crate) fn stopped_at(&self) -> Option<&[u8]> {
         self.stopped.as_ref().map(|position| &*position.key)
@@ -120,7 +130,8 @@ impl<'a> Scan<'a> {
     }
 
     /// Whether no text from this key on is needed.
-    fn is_finished(&self, key: &[u8]) -> bool {
+    fn is_finished(&mut self, key: &[u8]) -> bool {
+        self.ranking.take_if(|_| self.collector.is_complete());
         let end = self.search.cursor.end.as_ref();
         self.stopped.is_some()
             || self.collector.is_complete()
@@ -204,6 +215,9 @@ impl<'a> Scan<'a> {
                 return;
             }
         }
+        if let Some(ranking) = &mut self.ranking {
+            ranking.add(place.parts(), 0);
+        }
         let found = Match {
             place,
             words: text.words,
@@ -271,11 +285,12 @@ impl Scanner for Scan<'_> {
         let last = self.search.cursor.last.as_ref();
         let is_after_last =
             self.search.order != Order::Newest || last.is_none_or(|last| revision < last.revision);
-        is_after_last && self.collector.accepts(revision)
+        is_after_last && (self.ranking.is_some() || self.collector.accepts(revision))
     }
 
     fn merge(&mut self, other: Self) {
         self.collector.merge(other.collector);
+        self.ranking = self.ranking.take().zip(other.ranking).map(|(one, other)| one.merge(other));
         self.statistics.add(&other.statistics);
         let stopped = [self.stopped.take(), other.stopped].into_iter().flatten();
         self.stopped = stopped.min_by(|one, other| one.key.cmp(&other.key));

@@ -5,11 +5,14 @@
 //! results from the texts so far are paged through first, then the results from the remaining
 //! texts.
 
+use prost::Message;
+
 use crate::any::Names;
-use crate::collector::Order;
+use crate::collector::{Order, SortKey};
 use crate::cursor::{Cursor, CursorError, Position};
 use crate::query::Query;
 use crate::rank::{Formula, Statistics};
+use crate::ranking::LaterPage;
 use crate::scan::Scan;
 use crate::text_state::Effort;
 
@@ -90,6 +93,22 @@ impl Search {
         self.cursor.last.is_some()
     }
 
+    /// The page, if it continues after a result.
+    pub fn later_page(&self) -> Option<LaterPage> {
+        let mut cursor = self.cursor.clone();
+        let after = if self.order == Order::Coordinate && !self.is_repeated() {
+            let Position { mut key, text } = std::mem::take(&mut cursor.start);
+            // This reverses `Position::after`.
+            key.pop_if(|last| *last == 0 && text.is_none())?;
+            SortKey { key, ..SortKey::default() }
+        } else {
+            cursor.last.take().filter(|_| !cursor.is_slow)?
+        };
+        // One extra result shows whether there is a next page.
+        let (series, wanted) = (cursor.encode_to_vec(), self.limit + 1);
+        Some(LaterPage { series, order: self.order, after, wanted })
+    }
+
     /// Whether several threads may share the texts. In the order `Newest`, a thread drops older
     /// matches. These matches would be missing from the page if another thread ran out of time at
     /// an earlier key.
@@ -120,11 +139,11 @@ impl Search {
     /// texts, or by the texts from `end` on.
     pub(crate) fn next(
         &self,
-        last: Option<crate::collector::SortKey>,
+        last: Option<SortKey>,
         end: Option<Position>,
         statistics: Statistics,
     ) -> Option<Cursor> {
-        let query = self.cursor.query;
+        let Cursor { query, is_slow, .. } = self.cursor;
         match (last, end) {
             (Some(last), _) if self.order == Order::Coordinate => {
                 let start = Position::after(&last.key);
@@ -132,9 +151,9 @@ impl Search {
             }
             (Some(last), end) => {
                 let start = self.cursor.start.clone();
-                Some(Cursor { query, start, end, last: Some(last), statistics })
+                Some(Cursor { query, start, end, last: Some(last), statistics, is_slow })
             }
-            (None, Some(start)) => Some(Cursor { query, start, end: None, last: None, statistics }),
+            (None, Some(start)) => Some(Cursor { query, start, statistics, ..Cursor::default() }),
             (None, None) => None,
         }
     }

@@ -110,10 +110,15 @@ impl Windows {
         }
     }
 
+    /// Whether the window at a position is the last. Appends change no other window.
+    pub(crate) fn is_last(&self, text: &[u8], position: usize) -> bool {
+        text.len() - char_start(text, position) <= self.bytes + REACH_BYTES
+    }
+
     /// The window that begins at a position.
     pub(crate) fn open<'a>(&'a mut self, text: &'a [u8], position: usize) -> Window<'a> {
         let start = char_start(text, position);
-        let (core_end, end) = if text.len() - start <= self.bytes + REACH_BYTES {
+        let (core_end, end) = if self.is_last(text, position) {
             (text.len(), text.len())
         } else {
             let core_end = char_start(text, start + self.bytes);

@@ -31,6 +31,15 @@ pub(crate) struct Frequency {
     is_as_typed: bool,
 }
 
+impl Frequency {
+    /// Adds the frequency in another part of the text.
+    pub(crate) fn add(&mut self, other: Self) {
+        self.text = self.text.saturating_add(other.text);
+        self.name = self.name.max(other.name);
+        self.is_as_typed |= other.is_as_typed;
+    }
+}
+
 /// A sparse vector of frequencies, indexed by term or by text.
 #[derive(Debug)]
 pub(crate) struct Frequencies {
@@ -58,9 +67,15 @@ impl Frequencies {
         }
     }
 
+    /// Takes the frequency of an item, unless it is zero.
+    pub(crate) fn take(&mut self, item: u32) -> Option<Frequency> {
+        Some(std::mem::take(&mut self.all[item as usize])).filter(|it| *it != Frequency::default())
+    }
+
     /// Takes the frequencies that are not zero. The caller must consume all of them.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = (u32, Frequency)> {
-        self.found.drain(..).map(|item| (item, std::mem::take(&mut self.all[item as usize])))
+        let take = |item: u32| (item, std::mem::take(&mut self.all[item as usize]));
+        self.found.drain(..).map(take).filter(|(_, it)| *it != Frequency::default())
     }
 }
 

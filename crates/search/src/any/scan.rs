@@ -213,6 +213,8 @@ impl Scanner for AnyScan<'_> {
         self.matches.extend(other.matches);
         if let (Some(shortlist), Some(other)) = (&mut self.shortlist, other.shortlist) {
             shortlist.candidates.extend(other.candidates);
+            let rankings = shortlist.ranking.take().zip(other.ranking);
+            shortlist.ranking = rankings.map(|(one, other)| one.merge(other));
             shortlist.dropped = shortlist.dropped.take().or(other.dropped);
         }
         self.stopped = self.stopped.take().into_iter().chain(other.stopped).min();

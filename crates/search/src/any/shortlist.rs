@@ -6,6 +6,8 @@
 use super::AnySearch;
 use super::formula::{Formula, Slots, Statistics, Sum};
 use crate::collector::{Order, SortKey};
+pub(super) use crate::ranking::Ranked as Candidate;
+use crate::ranking::Ranking;
 
 /// Number of texts that are read again to reward proximity.
 pub(super) const REWARDED_MAX: usize = 50;
@@ -22,36 +24,54 @@ pub struct Shortlist<'a> {
     pub(super) dropped: Option<SortKey>,
     /// The first key that was not searched, if a scan has stopped.
     pub(super) stopped: Option<Vec<u8>>,
+    /// Present for a later page.
+    pub(super) ranking: Option<Ranking>,
     capacity: usize,
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Candidate {
-    pub(super) place: SortKey,
-    pub(super) slots: Slots,
+/// Number of candidates from which a page is made.
+pub(super) fn capacity(search: &AnySearch) -> usize {
+    let skipped = if search.without.is_some() { SKIPPED_MAX } else { 0 };
+    // One extra candidate shows whether there is a next page.
+    REWARDED_MAX + skipped + search.limit + 1
 }
 
 impl<'a> Shortlist<'a> {
     pub(crate) fn new(search: &'a AnySearch, statistics: Statistics) -> Self {
-        let skipped = if search.without.is_some() { SKIPPED_MAX } else { 0 };
         Self {
             search,
             formula: Formula::new(&search.question, statistics),
             candidates: Vec::new(),
             dropped: None,
             stopped: None,
-            // One extra candidate shows whether there is a next page.
-            capacity: REWARDED_MAX + skipped + search.limit + 1,
+            ranking: search.later_page().map(Ranking::new),
+            capacity: capacity(search),
         }
+    }
+
+    /// As [`crate::Scan::take_ranking`].
+    pub fn take_ranking(&mut self) -> Option<Ranking> {
+        self.ranking.take().filter(|_| self.stopped.is_none()).map(Ranking::finish)
     }
 
     #[inline]
     pub(crate) fn add(&mut self, key: &[u8], revision: u64, sum: Sum) {
+        if sum.slots == 0 {
+            return;
+        }
+        let score = if self.search.order == Order::Rank { self.formula.score(sum) } else { 0.0 };
+        if let Some(ranking) = &mut self.ranking {
+            ranking.add((score, revision, key), sum.slots);
+        }
+        self.add_scored((score, revision, key), sum.slots);
+    }
+
+    #[inline]
+    pub(super) fn add_scored(&mut self, (score, revision, key): (f64, u64, &[u8]), slots: Slots) {
         let order = self.search.order;
-        let score = if order == Order::Rank { self.formula.score(sum) } else { 0.0 };
         let is_after =
             |other: &SortKey| order.compare_parts((score, revision, key), other.parts()).is_gt();
-        if sum.slots == 0 || self.dropped.as_ref().is_some_and(is_after) {
+        if self.dropped.as_ref().is_some_and(is_after) {
             return;
         }
         let cursor = &self.search.cursor;
@@ -61,7 +81,7 @@ impl<'a> Shortlist<'a> {
         };
         if is_wanted && !self.search.delivered.contains(&revision) {
             let place = SortKey { score, revision, key: key.to_vec() };
-            self.candidates.push(Candidate { place, slots: sum.slots });
+            self.candidates.push(Candidate { place, slots });
             if self.candidates.len() >= 2 * self.capacity {
                 self.sort();
             }

@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
-use super::segment::Segment;
+use super::member::Member;
+use super::segment::{Section, Segment};
 use super::{Filter, IndexError};
+use crate::chars::Case;
 use crate::index::filter::Tokens;
 use crate::rank::MatchDetails;
 use crate::search::Search;
@@ -19,6 +21,10 @@ const TEXTS_PER_BYTE: usize = 4;
 
 /// How the titles with a match do match, by the numbers of their texts.
 pub(super) type Titles = HashMap<usize, MatchDetails>;
+
+/// The counts of a text's sections so far, as [`Counts`] has them, by the number of the lookup and
+/// the key of the text.
+pub(super) type Carried<'a> = HashMap<(usize, &'a [u8]), [u32; 2]>;
 
 /// The matches of one term, by the numbers of the texts.
 pub(super) struct Counts {
@@ -45,8 +51,12 @@ impl Counts {
     }
 }
 
-pub(super) struct Lookup<'a> {
-    segment: &'a Segment,
+pub(super) struct Lookup<'a, 'i> {
+    segment: &'i Segment,
+    sections: &'i [Section],
+    carried: &'a mut Carried<'i>,
+    /// Number of lookups of tokens so far. All segments get the same ones while there is a budget.
+    lookups: usize,
     search: &'a Search,
     /// Bytes of the index that may still be read.
     budget: &'a mut usize,
@@ -54,14 +64,31 @@ pub(super) struct Lookup<'a> {
     named: Vec<usize>,
 }
 
-impl<'a> Lookup<'a> {
-    pub(super) fn new(segment: &'a Segment, search: &'a Search, budget: &'a mut usize) -> Self {
-        Self { segment, search, budget, named: Vec::new() }
+impl<'a, 'i> Lookup<'a, 'i> {
+    pub(super) fn new(
+        Member { segment, sections, .. }: &'i Member,
+        search: &'a Search,
+        budget: &'a mut usize,
+        carried: &'a mut Carried<'i>,
+    ) -> Self {
+        Self { segment, sections, carried, lookups: 0, search, budget, named: Vec::new() }
     }
 
-    /// Counts the matches of a term in the texts, without those in titles. `filter` is the filter
-    /// of the term, or a part of it.
-    pub(super) fn count(&mut self, term: &Term, filter: &Filter) -> Result<Counts, IndexError> {
+    /// Counts the matches of a term with this filter in the texts, without those in titles.
+    pub(super) fn count_term(
+        &mut self,
+        term: &Term,
+        filter: &Filter,
+    ) -> Result<Counts, IndexError> {
+        let mut counts = self.count(term, filter)?;
+        if let (Term::Phrase(phrase), Case::Ignore) = (term, self.search.query.case) {
+            self.segment.rule_out(phrase, &mut counts.matches, self.budget)?;
+        }
+        Ok(counts)
+    }
+
+    /// `filter` is the filter of the term, or a part of it.
+    fn count(&mut self, term: &Term, filter: &Filter) -> Result<Counts, IndexError> {
         let (filters, needs_all) = match filter {
             Filter::All(filters) => (filters, true),
             Filter::Any(filters) => (filters, false),
@@ -86,7 +113,8 @@ impl<'a> Lookup<'a> {
         let is_complete = segment.find(tokens, self.budget, |entry, list| {
             lists.push((entry.is_name, term.has_accents(entry.accents), list));
         })?;
-        if !is_complete {
+        self.lookups += 1;
+        if !is_complete || *self.budget == 0 {
             return Ok(Counts::new(vec![UNKNOWN; segment.texts.len()]));
         }
         let mut counts = Counts::new(vec![0; segment.texts.len()]);
@@ -102,7 +130,23 @@ impl<'a> Lookup<'a> {
         for &number in &segment.incomplete {
             counts.matches[number] = UNKNOWN;
         }
+        self.carry(&mut counts);
         Ok(counts)
+    }
+
+    /// Adds the counts of each section to those of the text's next section.
+    fn carry(&mut self, counts: &mut Counts) {
+        for section in self.sections {
+            let (at, text) = ((self.lookups, self.segment.key_of(section)), section.number);
+            if let Some([matches, others]) = self.carried.remove(&at) {
+                counts.matches[text] = counts.matches[text].saturating_add(matches - others);
+                counts.add_others(text, others);
+            }
+            if section.is_head() && counts.matches[text] > 0 {
+                let others = counts.others.get(text).copied().unwrap_or(0);
+                self.carried.insert(at, [counts.matches[text], others]);
+            }
+        }
     }
 
     /// Adds the matches in titles to the counts of the terms and then of the exclusions. The index

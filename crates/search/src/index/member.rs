@@ -4,14 +4,16 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::Scope;
-use super::segment::{Segment, TextInfo};
+use super::segment::{Section, Segment, TextInfo};
 use crate::scan::TEXT_COST;
 
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) segment: Arc<Segment>,
-    /// For each text of the segment, whether it has not been removed.
+    /// For each text of the segment, whether it has not been removed. Heads are not live.
     pub(super) is_live: Arc<[bool]>,
+    /// The sections that have not been removed.
+    pub(super) sections: Vec<Section>,
     /// Totals of the live texts.
     pub(super) totals: Totals,
     initial_cost: u64,
@@ -27,18 +29,46 @@ pub(super) struct Totals {
 
 impl Member {
     pub(super) fn new(segment: Segment) -> Self {
-        let totals = Totals::of(segment.texts.iter());
-        let is_live = vec![true; segment.texts.len()].into();
-        Self { segment: Arc::new(segment), is_live, totals, initial_cost: totals.cost() }
+        let (mut totals, sections) = (Totals::of(segment.texts.iter()), segment.sections.clone());
+        let mut is_live = vec![true; segment.texts.len()];
+        for head in sections.iter().filter(|section| section.is_head()) {
+            is_live[head.number] = false;
+            totals.update(&segment.texts[head.number], u64::saturating_sub);
+        }
+        let (segment, is_live) = (Arc::new(segment), is_live.into());
+        let member = Self { segment, is_live, sections, totals, initial_cost: 0 };
+        Self { initial_cost: member.cost(), ..member }
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) {
-        let Segment { texts, .. } = &*self.segment;
-        let found = texts.binary_search_by(|text| self.segment.key(text).cmp(key));
-        if let Some(number) = found.ok().filter(|&number| self.is_live[number]) {
-            Arc::make_mut(&mut self.is_live)[number] = false;
-            self.totals.update(&texts[number], u64::saturating_sub);
+    /// Removes a text, except for the heads within its first `kept_bytes`.
+    pub(super) fn truncate(&mut self, key: &[u8], kept_bytes: u32) {
+        let segment = &*self.segment;
+        let past = segment.texts.partition_point(|text| segment.key(text) <= key);
+        let Some(text) = segment.texts[..past].last().filter(|it| segment.key(it) == key) else {
+            return;
+        };
+        if self.is_live[past - 1] {
+            Arc::make_mut(&mut self.is_live)[past - 1] = false;
+            self.totals.update(text, u64::saturating_sub);
         }
+        self.sections
+            .retain(|it| (it.is_head() && it.range.end <= kept_bytes) || segment.key_of(it) != key);
+    }
+
+    /// The source and the counts of a text's head, if it has one here.
+    pub(super) fn last_head(&self, key: &[u8]) -> Option<(u64, &TextInfo)> {
+        let first = self.sections.partition_point(|section| self.segment.key_of(section) < key);
+        let head = self.sections.get(first).filter(|it| self.segment.key_of(it) == key)?;
+        Some((head.source?, &self.segment.texts[head.number]))
+    }
+
+    /// The work of reading what the segment lists of the current texts, in bytes.
+    pub(super) fn cost(&self) -> u64 {
+        let whole = self.totals.bytes + self.totals.texts * TEXT_COST as u64;
+        self.sections.iter().fold(whole, |cost, section| {
+            let end = if section.is_head() { section.range.end } else { 0 };
+            cost + u64::from(end) - u64::from(section.range.start)
+        })
     }
 
     /// The keys of the live texts.
@@ -71,7 +101,7 @@ impl Member {
     }
 
     pub(super) fn is_mostly_removed(&self) -> bool {
-        self.totals.cost() < self.initial_cost / 2
+        self.cost() < self.initial_cost / 2
     }
 }
 
@@ -82,11 +112,6 @@ impl Totals {
             totals.update(text, u64::saturating_add);
         }
         totals
-    }
-
-    /// The work of reading these texts, in bytes.
-    pub(super) fn cost(&self) -> u64 {
-        self.bytes + self.texts * TEXT_COST as u64
     }
 
     fn update(&mut self, text: &TextInfo, operation: impl Fn(u64, u64) -> u64) {

@@ -1,11 +1,12 @@
 //! Answers a question from the index, which has all frequencies that a scan would count.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use super::entry::Entry;
 use super::member::Totals;
-use super::segment::{PostingList, Segment};
+use super::segment::{PostingList, Section, Segment, TextInfo};
 use super::{Index, IndexError, Scope};
 use crate::any::formula::{Frequencies, Frequency, Statistics, Sum};
 use crate::any::question::{Question, TermId};
@@ -14,6 +15,8 @@ use crate::any::{AnySearch, Shortlist};
 /// The tokens of a segment that match a question.
 struct Part<'a> {
     segment: &'a Segment,
+    sections: &'a [Section],
+    /// Includes all heads. The last section of a text decides whether they count.
     in_scope: Cow<'a, [bool]>,
     totals: Totals,
     /// Sorted by their terms.
@@ -53,19 +56,28 @@ impl Index {
         scope: Option<Scope<'_>>,
         may_continue: &dyn Fn() -> bool,
     ) -> Result<Option<Shortlist<'a>>, IndexError> {
-        let mut parts = Vec::new();
+        let (mut parts, mut long_texts) = (Vec::new(), HashMap::new());
         for member in &self.members {
-            let (in_scope, totals) =
+            let (segment, sections) = (&*member.segment, &member.sections[..]);
+            let (mut in_scope, totals) =
                 member.in_scope(scope, search.start(), search.cursor.end.as_deref());
+            for section in sections {
+                if section.is_head() {
+                    in_scope.to_mut()[section.number] = true;
+                } else if in_scope[section.number] {
+                    long_texts.insert(segment.key_of(section), &segment.texts[section.number]);
+                }
+            }
             if member.segment.incomplete.iter().any(|&number| in_scope[number]) {
                 return Ok(None);
             }
-            if totals.texts > 0 {
-                parts.push(Part { segment: &member.segment, in_scope, totals, tokens: Vec::new() });
+            if totals.texts > 0 || !sections.is_empty() {
+                parts.push(Part { segment, sections, in_scope, totals, tokens: Vec::new() });
             }
         }
         let largest = parts.iter().map(|part| part.segment.texts.len()).max().unwrap_or(0);
-        let mut reader = Reader { frequencies: Frequencies::new(largest), may_continue };
+        let (frequencies, in_long_texts) = (Frequencies::new(largest), BTreeMap::new());
+        let mut reader = Reader { frequencies, long_texts, in_long_texts, may_continue };
         match reader.shortlist(search, &mut parts) {
             Ok(shortlist) => Ok(Some(shortlist)),
             Err(Stop::OutOfTime) => Ok(None),
@@ -74,17 +86,21 @@ impl Index {
     }
 }
 
-struct Reader<'a> {
+struct Reader<'i> {
     /// By text, for the current term.
     frequencies: Frequencies,
-    may_continue: &'a dyn Fn() -> bool,
+    /// The last sections of the texts in the scope, by key.
+    long_texts: HashMap<&'i [u8], &'i TextInfo>,
+    /// The frequencies that were counted in the sections of these texts.
+    in_long_texts: BTreeMap<&'i [u8], BTreeMap<TermId, Frequency>>,
+    may_continue: &'i dyn Fn() -> bool,
 }
 
-impl Reader<'_> {
+impl<'i> Reader<'i> {
     fn shortlist<'a>(
         &mut self,
         search: &'a AnySearch,
-        parts: &mut [Part<'_>],
+        parts: &mut [Part<'i>],
     ) -> Result<Shortlist<'a>, Stop> {
         let question = &search.question;
         self.look_up(parts, question.ranges(), |Entry { token, accents, .. }| {
@@ -113,12 +129,17 @@ impl Reader<'_> {
                 shortlist.add(part.segment.key(text), text.revision, sum);
             }
         }
+        for (key, frequencies) in std::mem::take(&mut self.in_long_texts) {
+            let (text, frequencies) = (self.long_texts[key], Vec::from_iter(frequencies));
+            let sum = shortlist.formula.sum(&frequencies, text.words[0].into());
+            shortlist.add(key, text.revision, sum);
+        }
         Ok(shortlist)
     }
 
     fn statistics(
         &mut self,
-        parts: &mut [Part<'_>],
+        parts: &mut [Part<'i>],
         question: &Question,
     ) -> Result<Statistics, Stop> {
         let mut with_term = vec![0; question.terms()];
@@ -135,23 +156,26 @@ impl Reader<'_> {
     /// Counts the texts that have each of the wanted terms.
     fn count_texts(
         &mut self,
-        parts: &[Part<'_>],
+        parts: &[Part<'i>],
         with_term: &mut [u64],
         is_wanted: fn(TermId) -> bool,
     ) -> Result<(), Stop> {
-        for part in parts {
-            let terms = part.tokens.chunk_by(|one, other| one.term == other.term);
-            for tokens in terms.filter(|tokens| is_wanted(tokens[0].term)) {
-                with_term[tokens[0].term as usize] += self.count(part, tokens)?.count() as u64;
+        for (term, texts) in (0..).zip(with_term).filter(|(term, _)| is_wanted(*term)) {
+            for part in parts {
+                let tokens = &part.tokens[part.tokens.partition_point(|it| it.term < term)..];
+                let tokens = &tokens[..tokens.partition_point(|it| it.term == term)];
+                *texts += self.count(part, tokens)?.count() as u64;
             }
+            *texts += std::mem::take(&mut self.in_long_texts).len() as u64;
         }
         Ok(())
     }
 
-    /// The frequencies of a term with these tokens in the texts of the scope.
+    /// The frequencies of a term with these tokens in the texts of the scope. Those in sections are
+    /// added to `in_long_texts` instead.
     fn count(
         &mut self,
-        part: &Part<'_>,
+        part: &Part<'i>,
         tokens: &[Token],
     ) -> Result<impl Iterator<Item = (u32, Frequency)> + use<'_>, Stop> {
         for Token { amount, is_name, postings, .. } in tokens {
@@ -161,6 +185,15 @@ impl Reader<'_> {
                     self.frequencies.add(text as u32, *amount, count, *is_name);
                 }
             })?;
+        }
+        for section in if tokens.is_empty() { &[] } else { part.sections } {
+            let key = part.segment.key_of(section);
+            if let Some(frequency) = self.frequencies.take(section.number as u32)
+                && self.long_texts.contains_key(key)
+            {
+                let terms = self.in_long_texts.entry(key).or_default();
+                terms.entry(tokens[0].term).or_default().add(frequency);
+            }
         }
         Ok(self.frequencies.drain())
     }

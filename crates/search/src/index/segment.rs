@@ -49,13 +49,35 @@ pub struct Segment {
     pub(super) keys: Box<[u8]>,
     /// Numbers of the texts whose tokens did not all fit.
     pub(super) incomplete: Vec<usize>,
+    /// In the order of their numbers.
+    pub(super) sections: Vec<Section>,
+    /// For each text, the number of [positions](super::positions) up to its end.
+    pub(super) position_ends: Box<[u32]>,
     /// Whether the builder had no room for more.
     pub(super) is_full: bool,
     pub(super) blocks: Box<[Block]>,
     pub(super) storage: Box<dyn Storage>,
 }
 
-#[derive(Debug, Default)]
+/// A part of a long text, which has a number as if it were a whole text. Its [`TextInfo`] counts
+/// from the start of the text. The last section stands for the text, and has its name and labels.
+/// The others are its heads.
+#[derive(Clone, Debug)]
+pub(super) struct Section {
+    pub(super) number: usize,
+    /// Its bytes in the text. They are whole windows, so they have the tokens that a scan sees.
+    pub(super) range: Range<u32>,
+    /// For a head, what identifies the text and all that grow from it.
+    pub(super) source: Option<u64>,
+}
+
+impl Section {
+    pub(super) fn is_head(&self) -> bool {
+        self.source.is_some()
+    }
+}
+
+#[derive(Clone, Debug, Default)]
 pub(super) struct TextInfo {
     /// A range of [`Segment::keys`].
     pub(super) key: Range<u32>,
@@ -84,6 +106,10 @@ pub(super) struct PostingList {
 impl Segment {
     pub(super) fn key(&self, text: &TextInfo) -> &[u8] {
         &self.keys[text.key.start as usize..text.key.end as usize]
+    }
+
+    pub(super) fn key_of(&self, section: &Section) -> &[u8] {
+        self.key(&self.texts[section.number])
     }
 
     /// Calls `visit` with each entry of these tokens. Subtracts the bytes of the dictionary and the
@@ -172,6 +198,22 @@ impl Segment {
         Ok(())
     }
 
+    /// Calls `visit` with each number of a list of [positions](super::positions).
+    #[inline]
+    pub(super) fn for_each_position(
+        &self,
+        list: &PostingList,
+        mut visit: impl FnMut(usize),
+    ) -> Result<(), IndexError> {
+        let gaps = self.read(list.start..list.start + list.length, list.checksum)?;
+        let (mut gaps, mut position) = (gaps.as_slice(), 0);
+        while !gaps.is_empty() {
+            position += take_number(&mut gaps)?;
+            visit(position);
+        }
+        Ok(())
+    }
+
     fn read(&self, range: Range<usize>, expected_checksum: usize) -> Result<Vec<u8>, IndexError> {
         let bytes = self.storage.read(range)?;
         if checksum(&bytes) == expected_checksum { Ok(bytes) } else { Err(IndexError::Damaged) }
@@ -225,7 +267,7 @@ fn checksum(bytes: &[u8]) -> usize {
     xxhash_rust::xxh3::xxh3_64(bytes) as u32 as usize
 }
 
-fn put_number(bytes: &mut Vec<u8>, number: usize) {
+pub(super) fn put_number(bytes: &mut Vec<u8>, number: usize) {
     prost::encoding::encode_varint(number as u64, bytes);
 }
 

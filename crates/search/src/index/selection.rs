@@ -5,7 +5,7 @@
 //! match, and all other texts are selected.
 
 use super::builder::FOLDINGS;
-use super::lookup::{Counts, Lookup, Titles, UNKNOWN};
+use super::lookup::{Carried, Counts, Lookup, Titles, UNKNOWN};
 use super::member::Member;
 use super::segment::{Segment, TextInfo};
 use super::{Filter, Index, IndexError};
@@ -42,6 +42,8 @@ pub struct Selection<'a> {
     /// The position of the query's folding in [`FOLDINGS`].
     folding: usize,
     candidates: Vec<Candidate<'a>>,
+    /// The results that follow a later page, if the candidates are only those of the page.
+    following: Vec<Candidate<'a>>,
     /// The matches of each term in each candidate.
     frequencies: Vec<u32>,
     /// Statistics of all texts in the scope. An unknown number counts as a match.
@@ -112,11 +114,16 @@ impl<'a> Selection<'a> {
         !self.is_page && self.candidates.len() as u64 > self.statistics.texts / 2
     }
 
-    /// Adds the statistics of the other texts to the scan that has read the selected ones.
+    /// Adds the statistics and the ranks of the other texts to the scan of the selected ones.
     ///
     /// # Errors
     /// If a segment cannot be read.
     pub fn complete(&self, scan: &mut Scan<'_>) -> Result<(), IndexError> {
+        if let Some(ranking) = &mut scan.ranking {
+            for candidate in &self.following {
+                ranking.add(candidate.place(), 0);
+            }
+        }
         if self.search.effort() != Effort::Statistics {
             return Ok(());
         }
@@ -150,21 +157,22 @@ impl<'a> Selection<'a> {
             scope,
             folding,
             candidates: Vec::new(),
+            following: Vec::new(),
             frequencies: Vec::new(),
             statistics: Statistics { texts_with_term, ..Statistics::default() },
             is_page: true,
         };
         let terms = query.terms.iter().chain(&query.excluded);
         let filters: Vec<_> = terms.map(|term| (term, Filter::of_term(term, query.case))).collect();
-        let mut budget = READ_BYTES_MAX;
+        let (mut budget, mut carried) = (READ_BYTES_MAX, Carried::new());
         for member in &index.members {
-            if query.is_regex() && search.effort() == Effort::Match {
+            if query.is_regex() && search.effort() == Effort::Match && member.sections.is_empty() {
                 let numbers = member.segment.candidates(&filters[0].1, &mut budget)?;
                 let numbers = numbers.unwrap_or_else(|| (0..member.is_live.len()).collect());
                 selection.add_unranked(member, numbers, end);
             } else {
-                let mut lookup = Lookup::new(&member.segment, search, &mut budget);
-                let counts = filters.iter().map(|(term, filter)| lookup.count(term, filter));
+                let mut lookup = Lookup::new(member, search, &mut budget, &mut carried);
+                let counts = filters.iter().map(|(term, filter)| lookup.count_term(term, filter));
                 let mut counts = counts.collect::<Result<Vec<_>, _>>()?;
                 let titles = lookup.add_titles(&mut counts);
                 selection.add(member, &counts, &titles, end);
@@ -269,7 +277,9 @@ impl<'a> Selection<'a> {
             });
         }
         let fits = self.texts().take(wanted).map(|text| text.bytes).sum::<u64>() <= PAGE_BYTES_MAX;
-        if fits {
+        if fits && self.search.later_page().is_some() {
+            self.following = self.candidates.split_off(wanted.min(self.candidates.len()));
+        } else if fits {
             self.candidates.truncate(wanted);
         }
         fits

@@ -6,7 +6,7 @@ use super::segment::{PostingList, Segment};
 use super::{Filter, Index, IndexError};
 
 /// Bytes of postings that take as long to decode as one text takes to read.
-const TEXT_COST_BYTES: usize = 1 << 10;
+pub(super) const TEXT_COST_BYTES: usize = 1 << 10;
 /// Bytes of postings that select so few texts that no further token is looked up.
 const FEW_BYTES: usize = 8;
 

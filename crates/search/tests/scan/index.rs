@@ -168,6 +168,59 @@ fn only_texts_that_can_be_results_are_read() {
 }
 
 #[test]
+fn a_phrase_of_common_words_selects_the_texts_that_have_it() {
+    let mut random = Rng::with_seed(1);
+    let mut text = |n: u64| {
+        let phrase = ["all new logs", "ALL, new löGs", "all new東 logs"].get(n as usize % 100);
+        let text = format!("{} logs new all. {}", odd_text(&mut random, 9), phrase.unwrap_or(&""));
+        (n.to_be_bytes().to_vec(), (n, " ".repeat(if n == 50 { 70_000 } else { 0 }) + &text))
+    };
+    let texts: Texts = (0..600).map(&mut text).collect();
+    let index = index_of(&texts, 1 << 24);
+    for (words, expected) in
+        [("\"all new logs\"", 19), ("\"all new lo\"*", 19), ("\"new all\"", 600)]
+    {
+        let search = Search::new(Query::words(words, Case::Ignore).unwrap(), Order::Rank, 100);
+        assert_eq!(
+            index.select(&search, None).unwrap().unwrap().texts().len(),
+            expected,
+            "{words}"
+        );
+        assert_eq!(
+            indexed_page(&search, &index, &texts, None, &|| true),
+            page(&search, &texts, &|| true)
+        );
+    }
+    let texts = super::texts(&mut random, 300);
+    let index = index_of(&texts, 1 << 24);
+    assert!((0..60).map(|_| compare(&mut random, &index, &texts)).sum::<usize>() > 0);
+}
+
+#[test]
+fn a_ranking_that_is_too_large_supplies_only_its_best_pages() {
+    let text = |n: u64| (format!("{n:04000}").into_bytes(), (n, "log ".repeat(1 + n as usize % 7)));
+    let texts: Texts = (1..=3_000).map(text).collect();
+    let first = || Search::new(Query::regex("log", Case::Ignore).unwrap(), Order::Rank, 100);
+    let pages =
+        pages(|| Query::regex("log", Case::Ignore).unwrap(), Order::Rank, 100, &texts, &|| true);
+    let after = |page: &Page| first().after(page.next.as_ref().unwrap()).unwrap();
+    let search = after(&pages[1]);
+    let mut scan = search.scan(&|| true);
+    let _ = texts.iter().try_for_each(|(key, it)| scan.text(key, it.0, it.1.as_bytes()));
+    let ranking = scan.take_ranking().unwrap();
+    let supplied = pages.array_windows().filter(|[before, page]| {
+        let results = ranking.page(&after(before).later_page().unwrap());
+        let keys = results.map(|results| results[..100].iter().map(|it| it.text().0));
+        keys.is_some_and(|keys| {
+            assert!(keys.eq(page.hits.iter().map(|hit| &hit.key[..])));
+            true
+        })
+    });
+    assert!((10..20).contains(&supplied.count()) && ranking.bytes() <= 8 << 20);
+    assert!(ranking.page(&after(&pages[0]).later_page().unwrap()).is_none());
+}
+
+#[test]
 fn the_links_to_a_title_of_any_length_are_selected() {
     let words: Vec<_> = (0..70).map(|number| format!("w{number}")).collect();
     for count in 2..=words.len() {

@@ -4,15 +4,18 @@
 //! shortest ones. Threads take batches of scrolls in key order and read the other texts. Whatever
 //! matches, memory is bounded: texts over 1 MiB are read in pieces, and `ranch_search` keeps only
 //! the best matches. If the tenant has an index, the index selects the scrolls to search
-//! ([`indexed`]). A question can also be ranked by its [`meaning`].
+//! ([`indexed`]), and an earlier page does so for [`later_pages`]. A question can also be ranked by
+//! its [`meaning`].
 //!
 //! The bytes of a file are never searched. Its name takes their place ([`file_name`]).
 //!
 //! Results are identified by the rest of their key after the tenant: `phext 0x00 coordinate`.
 
 mod candidates;
+mod changed;
 mod indexed;
 mod indexer;
+mod later_pages;
 pub(crate) mod link_keys;
 mod meaning;
 mod vector_copy;
@@ -23,21 +26,22 @@ use std::thread;
 
 use bytes::Bytes;
 use candidates::{Batch, Batches, Candidate, Candidates};
-use indexed::ScopedIndex;
 use indexer::Indexer;
 pub(crate) use indexer::maintain_index;
+use later_pages::Among;
 pub(crate) use meaning::embedded_text;
 pub use meaning::wrong_dimensions;
 use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_proto::Coordinate;
 use ranch_proto::ids::GroupId;
+use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls, search_scrolls};
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::WHOLE_MAX;
 use ranch_search::{
-    AnySearch, Case, Hit, Language, Mode, Names, Order, Plan, Request, Scanner, Search, Shortlist,
-    cut, json_member,
+    AnySearch, Case, Hit, Index, Language, Mode, Names, Order, Plan, Ranked, Request, Scan,
+    Scanner, Search, Shortlist, cut, json_member,
 };
 
 use crate::db::read::view::{View, decode_body};
@@ -76,21 +80,18 @@ pub(crate) fn search(
     // Fall back to a scan after an error of the index. If the database is at fault, the scan
     // reports it.
     let index = index.and_then(|known| {
-        indexer.catch_up(known).inspect_err(|error| cache.fail(key, error)).ok()?
+        indexer.catch_up(known, true).inspect_err(|error| cache.fail(key, error)).ok()?
     });
-    let index = index.as_deref().map(|current| ScopedIndex {
-        indexer: &indexer,
-        current,
-        request,
-        key_scope: scope,
-    });
+    let pattern = Some(Pattern::from_wire(&request.pattern)?).filter(|it| *it != Pattern::ALL);
     let searcher = Searcher {
         texts: &texts,
-        index,
+        indexer: &indexer,
+        index: index.as_deref().map(|current| &current.index),
         group,
         tenant,
         usage,
         request,
+        pattern: pattern.as_ref(),
         scope,
         helpers,
         may_continue,
@@ -107,11 +108,14 @@ pub(crate) fn search(
 #[derive(Clone, Copy)]
 struct Searcher<'a> {
     texts: &'a Texts<'a>,
-    index: Option<ScopedIndex<'a>>,
+    indexer: &'a Indexer<'a>,
+    index: Option<&'a Index>,
     group: GroupId,
     tenant: &'a str,
     usage: UsageRow,
     request: &'a SearchScrolls,
+    /// The request's pattern, unless it selects all scrolls.
+    pattern: Option<&'a Pattern>,
     scope: &'a Scope,
     helpers: usize,
     may_continue: &'a (dyn Fn() -> bool + Sync),
@@ -119,17 +123,9 @@ struct Searcher<'a> {
 
 impl<'a> Searcher<'a> {
     fn by_words(self, query: &Request<'_>) -> Result<SearchReply, ReadError> {
-        let Self { texts, index, helpers, may_continue, .. } = self;
+        let Self { texts, may_continue, .. } = self;
         let read = |key: &[u8], range| texts.read(key, range);
-        let search_all = |search: &Search| {
-            let helpers = if search.allows_threads() { helpers } else { 0 };
-            let begin = || search.scan(may_continue);
-            let scan = match index.and_then(|index| index.scan(search, helpers, may_continue)) {
-                Some(scan) => scan,
-                None => texts.scan(begin, self.candidates(search.start())?, helpers)?,
-            };
-            Ok(scan.finish(read)?)
-        };
+        let search_all = |search: &Search| Ok(self.scan(search)?.finish(read)?);
         let search_any =
             |search: &AnySearch| Ok(self.shortlist(search)?.page(read, may_continue)?);
         let plan = Plan::new(query)?.after(&self.request.after)?;
@@ -139,16 +135,65 @@ impl<'a> Searcher<'a> {
         Ok(SearchReply { hits, next, complete, revision, meaning: None })
     }
 
+    fn scan<'s>(self, search: &'s Search) -> Result<Scan<'s>, ReadError>
+    where
+        'a: 's,
+    {
+        let helpers = if search.allows_threads() { self.helpers } else { 0 };
+        let begin = || search.scan(self.may_continue);
+        let scan = |among: Among<'_>| {
+            Ok(match among {
+                Among::All => match self.indexed_scan(search, helpers) {
+                    Some(scan) => scan,
+                    None => self.texts.scan(begin, self.candidates(search.start())?, helpers)?,
+                },
+                Among::Changed(changed) => self.texts.scan(begin, changed, 0)?,
+                Among::Ranked(results) => {
+                    let mut page: Vec<_> = results.iter().map(Ranked::text).collect();
+                    page.sort_unstable();
+                    self.texts.scan_page(begin(), page)?
+                }
+            })
+        };
+        self.continue_search(search.later_page(), scan, Scan::take_ranking)
+    }
+
     fn shortlist<'s>(self, search: &'s AnySearch) -> Result<Shortlist<'s>, ReadError>
     where
         'a: 's,
     {
-        let Self { texts, index, helpers, may_continue, .. } = self;
-        if let Some(shortlist) = index.and_then(|index| index.shortlist(search, may_continue)) {
-            return Ok(shortlist);
-        }
+        let Self { texts, helpers, may_continue, .. } = self;
         let begin = || search.scan(may_continue);
-        Ok(texts.scan(begin, self.candidates(search.start())?, helpers)?.finish())
+        let shortlist = |among: Among<'_>| {
+            Ok(match among {
+                Among::All => match self.indexed_shortlist(search) {
+                    Some(shortlist) => shortlist,
+                    None => texts.scan(begin, self.candidates(search.start())?, helpers)?.finish(),
+                },
+                Among::Changed(changed) => texts.scan(begin, changed, 0)?.finish(),
+                Among::Ranked(results) => search.shortlist(results),
+            })
+        };
+        self.continue_search(search.later_page(), shortlist, Shortlist::take_ranking)
+    }
+
+    fn selects_all(&self) -> bool {
+        self.scope.is_all() && self.request.phext.is_empty() && self.pattern.is_none()
+    }
+
+    /// Whether the request and the scope of its key select a scroll with this revision.
+    fn selects(&self, scroll: &[u8], revision: u64) -> bool {
+        let Self { request, pattern, scope, usage, .. } = self;
+        self.selects_all()
+            || keys::split_scroll_part(scroll).is_ok_and(|(phext, coordinate)| {
+                let matches = |pattern| {
+                    Coordinate::from_key(coordinate)
+                        .is_ok_and(|at| usage.is_selected(pattern, &at, revision))
+                };
+                (request.phext.is_empty() || phext == request.phext)
+                    && scope.contains(phext, coordinate)
+                    && pattern.is_none_or(matches)
+            })
     }
 
     fn candidates(self, start: &[u8]) -> Result<Candidates<'a>, ReadError> {
@@ -347,7 +392,7 @@ impl Texts<'_> {
             offset: hit.offset,
             parts: hit.parts,
             partial: !hit.matches_all,
-            media_type: self.view.media_type(&key, true)?,
+            media_type: self.view.media_type(&key, header.is_file)?,
             by_meaning: false,
             similarity: None,
             passage: None,

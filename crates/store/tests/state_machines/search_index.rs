@@ -2,9 +2,12 @@
 
 use proptest::prelude::*;
 use ranch_proto::schema::search_scrolls::Query;
-use ranch_proto::schema::{Command, Op, Restored, ScopeRule, SearchOrder, SearchScrolls};
-use ranch_store::StateOptions;
+use ranch_proto::schema::{
+    Command, Op, Restored, ScopeRule, SearchOrder, SearchReply, SearchScrolls,
+};
+use ranch_store::{ShardReader, StateOptions};
 
+use crate::costs::{apply_all, numbers, work};
 use crate::pull_support::pull;
 use crate::search::search;
 use crate::support::*;
@@ -97,6 +100,149 @@ proptest! {
         }
         prop_assert!(uses_index(&with, TENANT) && !uses_index(&without, TENANT));
     }
+}
+
+/// A replica with these scrolls and an index, and one that always scans them all.
+fn with_and_without(ops: &[Op]) -> [Replica; 2] {
+    let mut replicas = [indexed(9), indexed(9)];
+    replicas[1].store().expire_search_indexes(true);
+    apply_to(&mut replicas, ops);
+    replicas[0].reader().maintain_search_index(TENANT);
+    replicas
+}
+
+fn apply_to(replicas: &mut [Replica; 2], ops: &[Op]) {
+    for replica in replicas {
+        apply_all(replica, ops.to_vec());
+    }
+}
+
+/// The reply, which both replicas must agree on, and the bytes that the first one reads.
+fn compare([with, without]: &[Replica; 2], request: &SearchScrolls) -> (SearchReply, u64) {
+    let expected = search(without, request);
+    let bytes = work(|| assert_eq!(search(with, request), expected, "{request:?}"));
+    (expected, bytes)
+}
+
+fn task(number: u64, version: u64) -> Op {
+    let text = "- [ ] call\n".repeat(version as usize % 5) + &"back ".repeat(version as usize % 99);
+    write(&format!("{}/n{number}", if number.is_multiple_of(8) { "other" } else { "tasks" }), &text)
+}
+
+#[test]
+fn later_pages_read_only_their_results_and_the_changed_texts() {
+    let mut random = numbers();
+    let mut replicas = with_and_without(&Vec::from_iter((0..1_000).map(|it| task(it, it))));
+    let (regex, any) = (Query::Regex(r"\[ \]".into()), Query::Any("calls back".into()));
+    for (query, order) in [
+        (regex.clone(), SearchOrder::Rank),
+        (regex, SearchOrder::Newest),
+        (Query::Words("\"call back\"".into()), SearchOrder::Rank),
+        (Query::Words("call".into()), SearchOrder::Rank),
+        (Query::Words("call".into()), SearchOrder::Coordinate),
+        (any, SearchOrder::Rank),
+    ] {
+        let (query, order, pattern) = (Some(query), order.into(), "tasks/".into());
+        let mut request = SearchScrolls { query, order, pattern, limit: 30, ..words("") };
+        let mut costs = Vec::new();
+        loop {
+            let (reply, bytes) = compare(&replicas, &request);
+            costs.push(bytes);
+            let Some(next) = reply.next else { break };
+            if costs.len() == 9 {
+                // The client repeats a request, and the node has lost its rankings.
+                compare(&replicas, &request);
+                (0..300).for_each(|_| replicas[0].store().expire_search_indexes(false));
+            }
+            let deleted = delete(&format!("tasks/n{}", random(1_000)));
+            apply_to(&mut replicas, &[task(random(1_000), random(1_000)), deleted]);
+            request.after = next;
+        }
+        let scans = costs.iter().filter(|bytes| **bytes > 70_000).count();
+        assert!(costs.len() > 15 && scans <= 3, "{request:?}: {costs:?}");
+    }
+}
+
+#[test]
+fn tenants_and_scopes_have_their_own_rankings() {
+    let mut replica = Replica::new();
+    for (tenant, step) in [("a", 1), ("b", 2)] {
+        let ops = (0..1_000).map(|number| task(number, number * step)).collect();
+        replica.run(1, Command { tenant: tenant.into(), ..command(ops) });
+    }
+    let rule = ScopeRule { pattern: "other/".into(), ..ScopeRule::default() };
+    let (all, scoped) = (replica.reader(), &replica.reader().within(&[rule]).unwrap());
+    let page = |reader: &ShardReader, tenant, request: &SearchScrolls| {
+        reader.search(tenant, request, 0, &|| true).unwrap()
+    };
+    let second = |tenant, query: &str| {
+        let request = SearchScrolls { query: Some(Query::Regex(query.into())), ..words("") };
+        SearchScrolls { after: page(all, tenant, &request).next.unwrap(), ..request }
+    };
+    let request = second("a", "call");
+    let expected = [page(scoped, "a", &request), page(all, "b", &request)];
+    let scan = work(|| assert!(!expected.contains(&page(all, "a", &request))));
+    assert_eq!([page(scoped, "a", &request), page(all, "b", &request)], expected);
+    // Another tenant's many searches evict only its own rankings.
+    let evicted = second("b", "call|0");
+    for number in 0..260 {
+        page(all, "b", &second("b", &format!("call|{number}")));
+    }
+    assert!(work(|| drop(page(all, "a", &request))) < scan / 10);
+    assert!(work(|| drop(page(all, "b", &evicted))) > scan / 2);
+}
+
+#[test]
+fn appended_texts_are_found_as_by_a_scan() {
+    const PIECES: [&str; 9] = ["lea", "der", " ", "new ", "leader ", "café", "\n", "東京", "log."];
+    let mut random = numbers();
+    let text = |pieces: u64, random: &mut dyn FnMut(u64) -> u64| -> String {
+        let ascii = " ".repeat(pieces as usize * 300);
+        ascii + &String::from_iter((0..pieces).map(|_| PIECES[random(9) as usize]))
+    };
+    let mut replicas = with_and_without(&[write("logs/a", &text(900, &mut random))]);
+    let queries = [
+        Query::Words("leader".into()),
+        Query::Words("cafe lea* -nothing".into()),
+        Query::Words("\"new leader\" first".into()),
+        Query::Regex("first|derder".into()),
+        Query::Any("first leaders café logs".into()),
+    ];
+    for round in 0..40 {
+        let (path, pieces) = (["logs/a", "logs/b"][random(2) as usize], random(4).pow(5));
+        let added = text(pieces, &mut random);
+        let op = match random(20) {
+            0 => delete(path),
+            1 | 2 => write(path, &format!("first {}", text(500, &mut random))),
+            // A word and a phrase continue in the next append.
+            _ => append(path, &format!("der {added} new lea")),
+        };
+        apply_to(&mut replicas, &[op, task(round, round)]);
+        for _ in 0..2 {
+            for query in &queries {
+                let (query, order) = (Some(query.clone()), random(2) as i32);
+                compare(&replicas, &SearchScrolls { query, order, ..words("") });
+            }
+            replicas[0].reader().maintain_search_index(TENANT);
+        }
+    }
+    assert_eq!(replicas[0].store().search_index_count(), 1);
+}
+
+#[test]
+fn only_what_the_index_lacks_is_read() {
+    let log = "first entry\n".repeat(4_000);
+    let mut replicas = with_and_without(&vec![append("log.md", &log); 60]);
+    for number in 0..8 {
+        apply_to(&mut replicas, &[append("log.md", &format!("{log}entry{number}\n"))]);
+        let bytes = work(|| replicas[0].reader().maintain_search_index(TENANT));
+        assert!(bytes < 1 << 20, "{number}: {bytes}");
+        assert_eq!(compare(&replicas, &words(&format!("first entry{number}"))).0.hits.len(), 1);
+    }
+    // This is too much to index during a search.
+    apply_to(&mut replicas, &[write("notes/new", &(log.repeat(5) + "leader"))]);
+    let (reply, bytes) = compare(&replicas, &words("leader"));
+    assert!(reply.hits.len() == 2 && bytes < 1 << 20, "{bytes}");
 }
 
 /// Scores and cursors equal those of a tenant that has only the scrolls of the scope.

@@ -174,7 +174,8 @@ fn link_keys_select_the_same_scrolls_with_and_without_an_index() {
         }
     }
     for changes in CHANGES {
-        let ops: Vec<_> = (0..changes).map(|_| random_op()).collect();
+        let mut ops: Vec<_> = (0..changes).map(|_| random_op()).collect();
+        ops.extend(["f1/2.md", "f1/3.txt"].map(|path| append(path, " hay")));
         for replica in &mut replicas {
             apply_all(replica, ops.clone());
         }

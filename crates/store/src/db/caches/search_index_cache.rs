@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use parking_lot::{Mutex, MutexGuard};
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::MetricFamily;
-use ranch_search::{Index, IndexError, Storage};
+use ranch_search::{Index, IndexError, Ranking, Storage};
 
+use crate::db::caches::rankings::{RankingId, Rankings};
 use crate::db::caches::search_index_space::IndexSpace;
 use crate::db::caches::vector_copies::VectorCopies;
 use crate::db::totals::totals_rows::UsageRow;
@@ -59,12 +60,12 @@ pub(crate) struct TenantIndex {
     pub(crate) usage: UsageRow,
 }
 
-impl TenantIndex {
-    /// Whether the change feed can bring this index up to the totals `now`. A purge or a restore
+impl UsageRow {
+    /// Whether the change feed leads from these totals to those of `now`. A purge or a restore
     /// begins a new feed.
-    pub(crate) fn precedes(&self, now: &UsageRow) -> bool {
-        let feed = |usage: &UsageRow| (usage.generation, usage.change_totals().since);
-        feed(&self.usage) == feed(now) && self.usage.revision <= now.revision
+    pub(crate) fn precedes(&self, now: &Self) -> bool {
+        let feed = |usage: &Self| (usage.generation, usage.change_totals().since);
+        feed(self) == feed(now) && self.revision <= now.revision
     }
 }
 
@@ -75,6 +76,7 @@ pub(crate) struct IndexCache {
     overflows: Mutex<BTreeMap<IndexKey, u32>>,
     /// These share the space of the indexes.
     pub(crate) vectors: VectorCopies,
+    pub(crate) rankings: Rankings,
     space: IndexSpace,
     /// Held by the one thread that builds or merges an index.
     building: Mutex<()>,
@@ -96,6 +98,7 @@ impl IndexCache {
             entries: Mutex::default(),
             overflows: Mutex::default(),
             vectors: VectorCopies::default(),
+            rankings: Rankings::default(),
             space: IndexSpace::new(dir, memory_bytes, files_max),
             building: Mutex::default(),
             is_closed: AtomicBool::new(memory_bytes == 0),
@@ -148,11 +151,19 @@ impl IndexCache {
         if !self.is_enabled() || !self.vectors.is_tracked(key) {
             return Err(IndexingError::Cancelled);
         }
+        self.rankings.remove_if(|_| true);
         let reservation =
             self.space.reserve(bytes.len(), memory).filter(|_| self.space.is_half_free());
         self.space
             .store(bytes, reservation.ok_or(IndexingError::NoSpace)?)
             .map_err(IndexingError::Write)
+    }
+
+    /// Keeps a ranking that is current at `usage`, if there is room.
+    pub(crate) fn keep_ranking(&self, id: RankingId, ranking: Ranking, usage: &UsageRow) {
+        if self.is_enabled() {
+            self.rankings.put(&self.space, id, ranking, usage);
+        }
     }
 
     /// Sets or drops the index of a tenant, unless its entry was removed meanwhile.
@@ -186,7 +197,7 @@ impl IndexCache {
         self.space.memory_bytes
     }
 
-    /// Stores a segment, and evicts the least recently used indexes if necessary.
+    /// Stores a segment, and evicts the rankings and the least recently used indexes if necessary.
     pub(crate) fn store(
         &self,
         bytes: Vec<u8>,
@@ -195,6 +206,9 @@ impl IndexCache {
         loop {
             if let Some(reservation) = self.space.reserve(bytes.len(), memory) {
                 return self.space.store(bytes, reservation).map_err(IndexingError::Write);
+            }
+            if self.rankings.remove_if(|_| true) {
+                continue;
             }
             let mut entries = self.entries.lock();
             let evictable = entries
@@ -223,9 +237,10 @@ impl IndexCache {
     pub(crate) fn tick(
         &self,
         is_disk_scarce: bool,
-        is_valid: impl Fn(&IndexKey, &TenantIndex) -> bool,
+        is_valid: impl Fn(&IndexKey, &UsageRow) -> bool,
     ) {
         self.is_disk_scarce.store(is_disk_scarce, Relaxed);
+        self.rankings.tick(&is_valid);
         self.overflows.lock().retain(|_, age_s| {
             *age_s += 1;
             *age_s < IDLE_S_MAX
@@ -234,7 +249,7 @@ impl IndexCache {
             entry.idle_s += 1;
             match &entry.index {
                 _ if is_disk_scarce => false,
-                Some(index) => entry.idle_s < IDLE_S_MAX && is_valid(key, index),
+                Some(index) => entry.idle_s < IDLE_S_MAX && is_valid(key, &index.usage),
                 None => entry.idle_s < RETRY_AFTER_S,
             }
         });
@@ -245,6 +260,7 @@ impl IndexCache {
         self.entries.lock().retain(|key, _| key.0 != group);
         self.overflows.lock().retain(|key, _| key.0 != group);
         self.vectors.remove_if(|key| key.0 == group);
+        self.rankings.remove_if(|key| key.0 == group);
     }
 
     /// Cancels builds permanently, and waits until the current one has ended.

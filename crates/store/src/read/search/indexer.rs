@@ -1,14 +1,16 @@
 //! Builds the search index of a tenant, and updates it from the change feed.
 //!
 //! Writes never touch an index. A search first adds the changes up to its own view, if they are
-//! few. All longer work is done after a search has been answered.
+//! small, and otherwise scans the changed texts. All longer work is done after a search has been
+//! answered.
 
 use std::sync::Arc;
 
-use ranch_proto::schema::{ChangeKind, ListChanges, SearchOverflow};
-use ranch_proto::scope::Scope;
+use ranch_proto::schema::SearchOverflow;
 use ranch_search::{Index, SegmentBuilder, cut};
 
+use super::changed::Changed;
+use super::link_keys::GROWN;
 use super::{Texts, file_name, name, vector_copy};
 use crate::db::caches::search_index_cache::{IndexCache, IndexKey, IndexingError, TenantIndex};
 use crate::db::read::view::{View, decode_body};
@@ -16,7 +18,6 @@ use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::UsageRow;
 use crate::error::StateError;
 use crate::keys::{self, Kind};
-use crate::read::changes;
 use crate::read::reader::usage_row;
 use crate::value::BodyRow;
 
@@ -40,8 +41,8 @@ impl StateStore {
     /// Drops the search indexes of idle and purged tenants, and all of them if the disk is
     /// `scarce`. The caller repeats this every second.
     pub fn expire_search_indexes(&self, scarce: bool) {
-        self.search_indexes.tick(scarce, |(group, tenant), index| {
-            usage_row(&View::latest(self), *group, tenant).is_ok_and(|now| index.precedes(&now))
+        self.search_indexes.tick(scarce, |(group, tenant), usage| {
+            usage_row(&View::latest(self), *group, tenant).is_ok_and(|now| usage.precedes(&now))
         });
         let version = |key: &IndexKey| vector_copy::version(&View::latest(self), key);
         self.search_indexes.vectors.tick(|key| version(key).filter(|_| !scarce));
@@ -95,23 +96,51 @@ pub(super) struct Indexer<'a> {
 }
 
 impl Indexer<'_> {
-    /// The index as of the view; `None` if the update would take too long for a search.
+    /// The index as of the view; `None` if the update would take too long for a search. If
+    /// `may_lack_texts`, the index instead lets the search read the changed texts.
     pub(super) fn catch_up(
         &self,
         known: Arc<TenantIndex>,
+        may_lack_texts: bool,
     ) -> Result<Option<Arc<TenantIndex>>, IndexingError> {
         if known.usage == self.usage {
             return Ok(Some(known));
         }
+        let Some(changed) = self.changed_since(&known.usage, self.search_changes_max())? else {
+            return Ok(None);
+        };
+        let current = |index| Arc::new(TenantIndex { index, usage: self.usage });
         let bytes_max = SEARCH_UPDATE_BYTES_MAX.min(self.usage.storage_bytes / SCAN_SPEEDUP);
-        let Some(index) = self.update(&known, bytes_max)? else { return Ok(None) };
-        let updated = Arc::new(TenantIndex { index, usage: self.usage });
-        self.cache.advance(self.key, &known, &updated);
-        Ok(Some(updated))
+        if let Some(updated) = self.update(&known, &changed, bytes_max)?.map(current) {
+            self.cache.advance(self.key, &known, &updated);
+            return Ok(Some(updated));
+        }
+        may_lack_texts.then(|| self.list_unread(&known, &changed).map(current)).transpose()
+    }
+
+    /// An index for one search, which has only the keys of the changed texts.
+    fn list_unread(
+        &self,
+        known: &TenantIndex,
+        changed: &[Changed],
+    ) -> Result<Index, IndexingError> {
+        let (mut index, mut builder) = (known.index.clone(), SegmentBuilder::new(BUILDER_BYTES));
+        for Changed { key, revision, bytes } in changed {
+            index.remove(key);
+            if let Some(bytes) = bytes {
+                builder.add_unread(key, *revision, *bytes as u32);
+            }
+        }
+        index.add(builder.finish::<IndexingError>(|bytes, _| Ok(Box::new(bytes)))?);
+        self.checked(index)
     }
 
     fn renew(&self, known: Option<Arc<TenantIndex>>) -> Result<Index, IndexingError> {
-        let updated = known.map(|known| self.update(&known, UPDATE_BYTES_MAX)).transpose()?;
+        let update = |known: Arc<TenantIndex>| {
+            let changed = self.changed_since(&known.usage, UPDATE_BYTES_MAX / CHANGE_COST)?;
+            changed.map_or(Ok(None), |changed| self.update(&known, &changed, UPDATE_BYTES_MAX))
+        };
+        let updated = known.map(update).transpose()?;
         let Some(updated) = updated.flatten() else {
             // The new index may need the space of the old one.
             self.cache.set(self.key, None);
@@ -133,34 +162,34 @@ impl Indexer<'_> {
         self.finish(index, builder)
     }
 
-    /// Applies the changes since an index was made; `None` if there are more than `bytes_max`, or
-    /// the feed does not have all of them.
-    fn update(&self, known: &TenantIndex, bytes_max: u64) -> Result<Option<Index>, IndexingError> {
-        if !known.precedes(&self.usage) {
-            return Ok(None);
-        }
-        let mut list = ListChanges { after: known.usage.revision, ..ListChanges::default() };
-        let mut bytes = (self.usage.revision - list.after).saturating_mul(CHANGE_COST);
-        let (mut index, mut written) = (known.index.clone(), Vec::new());
-        while list.after < self.usage.revision && bytes <= bytes_max {
-            let page =
-                changes::page(self.texts.view, self.key.0, &self.key.1, &list, false, &Scope::ALL)?;
-            if page.too_old {
+    /// Applies the changes since an index was made; `None` if that means more than `bytes_max`.
+    fn update(
+        &self,
+        known: &TenantIndex,
+        changed: &[Changed],
+        bytes_max: u64,
+    ) -> Result<Option<Index>, IndexingError> {
+        let (mut index, mut work) = (known.index.clone(), 0);
+        for Changed { key, bytes, .. } in changed {
+            work += CHANGE_COST + bytes.unwrap_or(0);
+            if self.has_grown(&index, key)? {
+                work = work.saturating_sub(index.remove_end(key));
+            } else {
+                index.remove(key);
+            }
+            if work > bytes_max {
                 return Ok(None);
             }
-            for change in page.changes {
-                let key = [change.phext.as_bytes(), &[0], &change.coordinate].concat();
-                index.remove(&key);
-                if change.kind() != ChangeKind::ChangeDelete {
-                    bytes += if change.media_type().is_some() { 0 } else { change.length };
-                    written.push(key);
-                }
-            }
-            list.after = page.complete_to;
         }
-        written.sort_unstable();
-        let keys = written.iter().map(Vec::as_slice);
-        (bytes <= bytes_max).then(|| self.extend(index, keys)).transpose()
+        let written = changed.iter().filter(|text| text.bytes.is_some());
+        self.extend(index, written.map(|text| &text.key[..])).map(Some)
+    }
+
+    /// Whether a long text still begins with what an index has of it.
+    fn has_grown(&self, index: &Index, key: &[u8]) -> Result<bool, StateError> {
+        let Some(known) = index.source(key) else { return Ok(false) };
+        let row = self.texts.view.get(&self.texts.body_key(key))?;
+        Ok(row.as_deref().map(decode_body).transpose()?.and_then(source) == Some(known))
     }
 
     /// Adds the texts that an index lacks, by their sorted keys.
@@ -193,18 +222,26 @@ impl Indexer<'_> {
         if builder.is_full() {
             self.flush(index, std::mem::replace(builder, SegmentBuilder::new(BUILDER_BYTES)))?;
         }
-        self.add_text(builder, key, row)?;
-        builder.label(&self.texts.link_keys(key, Some(row))?);
+        self.add_text(index, builder, key, row)?;
+        // Finding the links of a text that has grown would read all of it.
+        let has_grown = index.source(key).is_some();
+        builder.label(&if has_grown {
+            vec![GROWN]
+        } else {
+            self.texts.link_keys(key, Some(row))?
+        });
         Ok(())
     }
 
     fn add_text(
         &self,
+        index: &Index,
         builder: &mut SegmentBuilder,
         key: &[u8],
         row: &[u8],
     ) -> Result<(), IndexingError> {
-        match decode_body(row)? {
+        let body = decode_body(row)?;
+        match body {
             BodyRow::Whole(header, _) | BodyRow::InParts(header, _) if header.is_file => {
                 let text = file_name(key);
                 builder.add(key, &name(key), header.revision, |range| Ok(cut(&text, &range)))
@@ -213,8 +250,8 @@ impl Indexer<'_> {
                 builder.add(key, &name(key), header.revision, |range| Ok(cut(text, &range)))
             }
             BodyRow::InParts(header, _) => {
-                Ok(builder
-                    .add(key, &name(key), header.revision, |range| self.texts.read(key, range))?)
+                let (name, read) = (name(key), |range| self.texts.read(key, range));
+                Ok(builder.add_growing(index, key, &name, header.revision, source(body), read)?)
             }
         }
     }
@@ -228,6 +265,18 @@ impl Indexer<'_> {
 
     fn finish(&self, mut index: Index, builder: SegmentBuilder) -> Result<Index, IndexingError> {
         self.flush(&mut index, builder)?;
+        self.checked(index)
+    }
+
+    fn checked(&self, index: Index) -> Result<Index, IndexingError> {
         if index.texts() == self.usage.scrolls { Ok(index) } else { Err(IndexingError::Mismatch) }
+    }
+}
+
+/// What the versions of a text share as long as it only grows: any other change gives it new rows.
+fn source(body: BodyRow<'_>) -> Option<u64> {
+    match body {
+        BodyRow::InParts(header, rows) if !header.is_file && rows.since > 0 => Some(rows.since),
+        _ => None,
     }
 }

@@ -11,6 +11,7 @@ use ranch_proto::ids::GroupId;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{ScanReply, ScanScrolls, Scroll};
 use ranch_proto::scope::Scope;
+use ranch_search::Index;
 
 use super::Texts;
 use super::indexer::Indexer;
@@ -27,6 +28,9 @@ const PAGE_BYTES: usize = 256 << 10;
 const SCROLL_BYTES: usize = 128;
 /// The work of finding the links in one byte of a text.
 const PARSER_WORK: u64 = 8;
+
+/// The label of the texts whose keys the index does not know, because they have grown.
+pub(super) const GROWN: u32 = 4;
 
 /// A page under construction.
 struct Page<'a> {
@@ -52,21 +56,21 @@ pub(crate) fn page(
     let texts = Texts { view: &view, bounds, field: "" };
     let indexer = Indexer { cache, key, texts: &texts, usage: usage_row(&view, group, tenant)? };
     let index = known.and_then(|known| {
-        indexer.catch_up(known).inspect_err(|error| cache.fail(key, error)).ok()?
+        indexer.catch_up(known, false).inspect_err(|error| cache.fail(key, error)).ok()?
     });
+    let mut wanted = request.link_keys.clone();
+    wanted.sort_unstable();
     let labelled = index.as_ref().and_then(|current| {
-        let found = current.index.labelled(&request.link_keys);
-        found.map_err(|error| cache.fail(key, &error.into())).ok()
+        let found = current.index.labelled(&[&wanted[..], &[GROWN]].concat());
+        Some((&current.index, found.map_err(|error| cache.fail(key, &error.into())).ok()?))
     });
     view.meter().reset_to(0);
     let (phext, reply) = (request.phext.as_str(), ScanReply::default());
     let mut page = Page { texts: &texts, phext, scope, bytes: 0, reply };
-    if let Some(labelled) = labelled {
-        page.add_labelled(&labelled, &request.after)?;
+    if let Some((index, labelled)) = labelled {
+        page.add_labelled(index, &labelled, &request.after, &wanted)?;
         return Ok(page.reply);
     }
-    let mut wanted = request.link_keys.clone();
-    wanted.sort_unstable();
     let needs_texts = !wanted.iter().copied().all(link_keys::is_of_name);
     let kind = if needs_texts { Kind::Body } else { Kind::Header };
     for bounds in scan::bounds(group, kind, tenant, &Pattern::ALL, request, scope) {
@@ -79,11 +83,23 @@ pub(crate) fn page(
 
 impl Page<'_> {
     /// Adds the scrolls of the phext among these sorted ones.
-    fn add_labelled(&mut self, scrolls: &[&[u8]], after: &[u8]) -> Result<(), StateError> {
+    fn add_labelled(
+        &mut self,
+        index: &Index,
+        scrolls: &[&[u8]],
+        after: &[u8],
+        wanted: &[u32],
+    ) -> Result<(), StateError> {
         let phext = [self.phext.as_bytes(), &[0]].concat();
         for scroll in scrolls {
             let Some(coordinate) = scroll.strip_prefix(&phext[..]) else { continue };
-            if coordinate > after && self.advance_to(coordinate) && self.is_in_scope(coordinate) {
+            if coordinate <= after || !self.advance_to(coordinate) {
+                continue;
+            }
+            if index.source(scroll).is_some() {
+                let row = self.texts.view.get(&self.texts.body_key(scroll))?;
+                self.add_row(scroll, row.as_deref(), wanted)?;
+            } else if self.is_in_scope(coordinate) {
                 self.add(scroll, coordinate)?;
             }
         }

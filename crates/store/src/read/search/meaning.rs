@@ -11,8 +11,6 @@ use std::panic::resume_unwind;
 use std::thread;
 
 use ranch_platform::host;
-use ranch_proto::Coordinate;
-use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{
     self, ListChanges, MeaningStatus, QueryVector, SearchHit, SearchOrder, SearchReply, VectorState,
 };
@@ -69,8 +67,6 @@ pub(super) fn search(
     if rules != 0 && rules != state.rules {
         state.reviewed = Some(0);
     }
-    let pattern = Pattern::from_wire(&request.pattern)?;
-    let pattern = (pattern != Pattern::ALL).then_some(pattern);
     let is_by_similarity = request.order() == SearchOrder::Similarity;
     let continued = SimilaritySearch::is_cursor(&request.after);
     let continued =
@@ -82,7 +78,7 @@ pub(super) fn search(
     };
     let (mut question, stored) = (Vector::decode(&vector), state.dimensions as usize);
     let unusable = question.take_if(|it| stored > 0 && it.dimensions() != stored);
-    let scrolls = Scrolls { searcher: *searcher, copies, rows, model, question, pattern, state };
+    let scrolls = Scrolls { searcher: *searcher, copies, rows, model, question, state };
     let mut status = scrolls.status()?;
     if let Some(unusable) = unusable {
         status.error = wrong_dimensions(unusable.dimensions(), stored);
@@ -122,7 +118,6 @@ struct Scrolls<'a> {
     model: u64,
     /// `None` if the model has returned no usable vector.
     question: Option<Vector<'a>>,
-    pattern: Option<Pattern>,
     state: VectorState,
 }
 
@@ -213,7 +208,7 @@ impl Scrolls<'_> {
                 if owner[scroll_at..] != scroll {
                     self.offer(&scroll, &mut similarities, &mut found)?;
                     owner[scroll_at..].clone_into(&mut scroll);
-                    is_selected = self.is_selected(&scroll, u64::MAX);
+                    is_selected = self.searcher.selects(&scroll, u64::MAX);
                 }
                 if is_selected
                     && let Some(hash) = hash_of(id, self.model)
@@ -275,34 +270,19 @@ impl Scrolls<'_> {
             has_choice = passages.len() > 1;
         }
         let closest = similarities.iter().max_by(|one, other| one.0.total_cmp(&other.0));
-        Ok(closest.filter(|_| self.is_selected(scroll, revision)).map(|&(similarity, hash)| {
-            let closest = Closest { similarity, hash, has_choice };
-            Neighbour { key: scroll.to_vec(), revision, closest }
-        }))
-    }
-
-    /// Whether the request and the scope of its key select a scroll with this revision.
-    fn is_selected(&self, scroll: &[u8], revision: u64) -> bool {
-        let Searcher { request, scope, usage, .. } = self.searcher;
-        if scope.is_all() && request.phext.is_empty() && self.pattern.is_none() {
-            return true;
-        }
-        keys::split_scroll_part(scroll).is_ok_and(|(phext, coordinate)| {
-            let matches = |pattern| {
-                Coordinate::from_key(coordinate)
-                    .is_ok_and(|at| usage.is_selected(pattern, &at, revision))
-            };
-            (request.phext.is_empty() || phext == request.phext)
-                && scope.contains(phext, coordinate)
-                && self.pattern.as_ref().is_none_or(matches)
-        })
+        Ok(closest.filter(|_| self.searcher.selects(scroll, revision)).map(
+            |&(similarity, hash)| {
+                let closest = Closest { similarity, hash, has_choice };
+                Neighbour { key: scroll.to_vec(), revision, closest }
+            },
+        ))
     }
 
     /// Counts the selected scrolls that lack vectors.
     fn status(&self) -> Result<MeaningStatus, ReadError> {
         let (mut rejected, mut visited) = (BTreeSet::new(), 0);
         self.rows.for_each_rejected(self.model, &[], |_, scroll| {
-            if self.is_selected(scroll, u64::MAX)
+            if self.searcher.selects(scroll, u64::MAX)
                 && !rejected.contains(scroll)
                 && self.rows.header(scroll)?.is_some_and(|it| it.revision <= self.state.embedded)
             {
@@ -379,7 +359,7 @@ impl Corpus for Scrolls<'_> {
         };
         let scroll = ChangeRow::decode(&change)?.scroll;
         let is_current = self.rows.header(scroll)?.is_some_and(|it| it.revision == revision);
-        Ok((is_current && self.is_selected(scroll, revision)).then(|| scroll.to_vec()))
+        Ok((is_current && self.searcher.selects(scroll, revision)).then(|| scroll.to_vec()))
     }
 
     fn closest(&self, key: &[u8]) -> Result<Option<Closest>, ReadError> {
