@@ -150,10 +150,7 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     if let Some(server) = router.oauth.as_ref().filter(|_| must_sign_in) {
         server.add_challenge(&parts.headers, headers);
     }
-    // Offers compressed requests (RFC 7694), but only to clients that know about codings.
-    let may_compress =
-        parts.headers.contains_key(ACCEPT_ENCODING) || parts.method == Method::OPTIONS;
-    if may_compress && !matches!(route.audience, Audience::Oauth(_)) {
+    if compression::is_offered(peer, &parts) && !matches!(route.audience, Audience::Oauth(_)) {
         headers.insert(ACCEPT_ENCODING, negotiate::GZIP);
     }
     headers.extend(HeaderValue::from_maybe_shared(id.clone()).ok().map(|id| (REQUEST_ID, id)));
@@ -170,7 +167,7 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
 
 async fn explorer_file(app: &Arc<App>, peer: Peer, parts: &Parts) -> Option<Response> {
     let mut response = explorer::respond(parts)?;
-    if compression::negotiate(parts, &mut response) {
+    if compression::negotiate(peer, parts, &mut response) {
         let owner = Owner::tenant(EXPLORER);
         response = compression::apply(app, owner, peer.address, parts, response).await;
     }
@@ -433,7 +430,8 @@ async fn serve(
     if headers.contains_key(body_hash::HEADER) {
         Box::pin(body_hash::add(call, owner(), &mut response)).await;
     }
-    if route.compression == Compression::Gzip && compression::negotiate(parts, &mut response) {
+    if route.compression == Compression::Gzip && compression::negotiate(peer, parts, &mut response)
+    {
         response = Box::pin(compression::apply(app, owner(), address, parts, response)).await;
     }
     if parts.version < Version::HTTP_11 && parts.method != Method::HEAD {

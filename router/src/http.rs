@@ -11,6 +11,7 @@ pub(crate) mod departure;
 pub(crate) mod entity_tag;
 pub(crate) mod https;
 pub(crate) mod linger;
+pub(crate) mod loopback;
 pub(crate) mod negotiate;
 pub(crate) mod oversized_head;
 pub(crate) mod pauses;

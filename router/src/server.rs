@@ -145,7 +145,8 @@ async fn accept_until(
     let router = Arc::new(Router::new(Arc::new(shards), options)?);
     let app = Arc::clone(&router.app);
     let pauses = Pauses::watch().map_err(RouterError::Thread)?;
-    let protocol = Arc::new(protocol(&app, Arc::clone(&pauses)));
+    let port = listener.local_addr().map_or(0, |addr| addr.port());
+    let protocol = Arc::new(protocol(&app, port, Arc::clone(&pauses)));
     let limit = ConnectionLimit::new(app.options.max_connections, app.budget.read_buffers.clone());
     let mut drain = GracefulShutdown::new();
     let mut connections = JoinSet::new();
@@ -234,7 +235,7 @@ async fn all_ended(connections: &mut JoinSet<()>) {
     while connections.join_next().await.is_some() {}
 }
 
-fn protocol(app: &App, pauses: Arc<Pauses>) -> Protocol {
+fn protocol(app: &App, port: u16, pauses: Arc<Pauses>) -> Protocol {
     let timeouts = Timeouts {
         head: app.options.head_timeout,
         idle: app.options.idle_timeout,
@@ -242,7 +243,8 @@ fn protocol(app: &App, pauses: Arc<Pauses>) -> Protocol {
         too_slow: slow_head_response(&app.cors),
     };
     let https = app.options.https.as_ref().map(|https| Arc::clone(&https.0));
-    Protocol::new(timeouts, https, Arc::clone(&app.metrics), pauses, app.budget.stalls.clone())
+    let (metrics, stalls) = (Arc::clone(&app.metrics), app.budget.stalls.clone());
+    Protocol::new(port, timeouts, https, metrics, pauses, stalls)
 }
 
 fn report(ended: &Result<(), tokio::task::JoinError>) {

@@ -53,6 +53,8 @@ pub struct Peer {
     pub address: Option<IpAddr>,
     /// The client is on this machine.
     pub is_local: bool,
+    /// The port on which the router listens.
+    pub listening_port: u16,
 }
 
 /// Answers the requests of all connections.
@@ -68,6 +70,7 @@ pub trait Handler: Send + Sync + 'static {
 /// Serves connections. There is one for the whole router.
 pub struct Protocol {
     builder: Builder<StreamExecutor>,
+    listening_port: u16,
     timeouts: Timeouts,
     https: Option<Arc<HttpsFiles>>,
     metrics: Arc<Metrics>,
@@ -86,6 +89,7 @@ pub struct AcceptedConnection {
 
 impl Protocol {
     pub fn new(
+        listening_port: u16,
         timeouts: Timeouts,
         https: Option<Arc<HttpsFiles>>,
         metrics: Arc<Metrics>,
@@ -110,7 +114,8 @@ impl Protocol {
             .max_header_list_size(BUFFER_MAX as u32)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        Self { builder, timeouts, https, metrics, pauses, stalls, ending: Arc::default() }
+        let ending = Arc::default();
+        Self { builder, listening_port, timeouts, https, metrics, pauses, stalls, ending }
     }
 
     /// From now on, each connection closes after its next response.
@@ -156,7 +161,8 @@ impl Protocol {
         let AcceptedConnection { mut stream, since } = accepted;
         let address = tcp_of(&mut stream).peer_addr().ok().map(|peer| peer.ip().to_canonical());
         let is_local = address.is_some_and(|address| address.is_loopback());
-        let peer = Peer { connection: number, address, is_local };
+        let peer =
+            Peer { connection: number, address, is_local, listening_port: self.listening_port };
         let pauses = Arc::clone(&self.pauses);
         let client = Arc::new(sender::Connection {
             activity: Arc::clone(&activity),

@@ -104,7 +104,7 @@ mod tests {
             bytes: 0,
             tenant: None,
             key_id: Bytes::new(),
-            peer: Peer { connection: 1, address: None, is_local: true },
+            peer: Peer { connection: 1, address: None, is_local: true, listening_port: 1337 },
             started: Instant::now(),
         };
         tracing::subscriber::with_default(subscriber, || drop(line));

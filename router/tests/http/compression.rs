@@ -30,8 +30,8 @@ fn is_gzip(reply: &Reply) -> bool {
 #[tokio::test]
 async fn compressed_responses_have_the_same_contents_and_validators() {
     let (_router, will) = Router::with_client(WILL).await;
-    let near = will.with("accept-encoding", "gzip");
-    let far = near.with("x-forwarded-for", DISTANT);
+    let [near, far] = ["10.0.0.1", DISTANT]
+        .map(|address| will.with("accept-encoding", "gzip").with("x-forwarded-for", address));
     for length in [900, 4_000, 5_000, 1_500_000, 9 << 20] {
         let sender = will.with("content-encoding", "gzip");
         let written = sender.send(Method::PUT, NOTE, gzip(&prose(length))).await;
@@ -55,8 +55,32 @@ async fn compressed_responses_have_the_same_contents_and_validators() {
 }
 
 #[tokio::test]
+async fn a_client_on_loopback_gets_gzip_only_through_a_proxy_or_a_tunnel() {
+    let (router, will) = Router::with_client(WILL).await;
+    will.send(Method::PUT, NOTE, prose(50_000)).await.with_status(200);
+    let port = router.addr.port();
+    for (name, value, is_distant) in [
+        ("host", format!("127.0.0.1:{port}"), false),
+        ("host", format!("localhost:{port}"), false),
+        ("host", format!("[::1]:{port}"), false),
+        ("host", format!("localhost:{}", port - 1), true),
+        ("host", format!("ranch.example.org:{port}"), true),
+        ("forwarded", format!("for={DISTANT}"), true),
+        ("via", "1.1 proxy".to_owned(), true),
+    ] {
+        let client = will.with("accept-encoding", "gzip").with(name, &value);
+        let (reply, probe) = (client.get(NOTE).await, client.send(Method::OPTIONS, NOTE, "").await);
+        assert_eq!(is_gzip(&reply), is_distant, "{value}");
+        for reply in [reply, probe] {
+            assert_eq!(reply.header("accept-encoding") == "gzip", is_distant, "{value}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn weights_decide_the_coding() {
     let (_router, will) = Router::with_client(WILL).await;
+    let will = will.with("x-forwarded-for", DISTANT);
     let accepting = ["GZIP", "br, gzip;q=0.1", "*", "x-gzip", "identity;q=0.5, gzip"];
     let declining = ["", "br", "gzip;q=0", "*, gzip; q=0.0", "identity, gzip;q=0.5", "*;q=0"];
     for accepted in accepting.iter().chain(&declining) {

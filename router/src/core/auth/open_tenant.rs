@@ -5,21 +5,16 @@
 //! to this machine (DNS rebinding) has the same origin, so the request's host must also be a
 //! loopback name or address.
 
-use std::net::IpAddr;
-
-use http::Version;
-use http::header::{HOST, HeaderName, ORIGIN, REFERER};
+use http::header::{HeaderName, ORIGIN, REFERER};
 use http::request::Parts;
-use http::uri::Authority;
 
 use crate::core::app::App;
 use crate::core::auth::{self, Identity};
 use crate::core::error::ApiError;
 use crate::http::connection::Peer;
+use crate::http::loopback;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// Headers that proxies add. The client of a proxy on this machine may be anywhere.
-const OF_PROXIES: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
 /// Identifies the sender of a request without a key.
 ///
@@ -36,22 +31,7 @@ pub fn identify(app: &App, peer: Peer, request: &Parts) -> Result<Identity, ApiE
 
 /// Whether a request is from a program on this machine, or from a page that this router served.
 fn is_own(request: &Parts) -> bool {
-    let headers = &request.headers;
-    // Many proxies use HTTP/1.0 by default and add no forwarding header. Proxies that use HTTP/1.1
-    // without such a header cannot be recognized; docs/reference/api.md warns about them.
-    if request.version < Version::HTTP_11 {
-        return false;
-    }
-    if OF_PROXIES.iter().any(|name| headers.contains_key(*name)) {
-        return false;
-    }
-    let host = headers
-        .get(HOST)
-        .map_or(request.uri.authority().map(Authority::as_str), |host| host.to_str().ok());
-    // Every browser sends a host.
-    if host.is_some_and(|host| !is_this_machine(host)) {
-        return false;
-    }
+    let (headers, host) = (&request.headers, loopback::host(request));
     let is_same_site = headers
         .get(SEC_FETCH_SITE)
         .is_none_or(|site| matches!(site.as_bytes(), b"same-origin" | b"none"));
@@ -60,23 +40,12 @@ fn is_own(request: &Parts) -> bool {
             let origin = url.to_str().ok().and_then(|url| url.split_once("://"));
             origin.is_some_and(|(_, rest)| rest.split('/').next() == host)
         });
-    is_same_site && is_same_origin
-}
-
-/// Whether `host`, with or without a port, is a name or address of this machine that no other
-/// machine can have.
-fn is_this_machine(host: &str) -> bool {
-    let name = match host.strip_prefix('[') {
-        Some(rest) => rest.split(']').next().unwrap_or_default(),
-        None => host.split(':').next().unwrap_or_default(),
-    };
-    name.eq_ignore_ascii_case("localhost")
-        || name.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
+    loopback::is_unproxied(request) && is_same_site && is_same_origin
 }
 
 #[cfg(test)]
 mod tests {
-    use http::Request;
+    use http::{Request, Version};
 
     use super::*;
 

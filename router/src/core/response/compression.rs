@@ -23,6 +23,8 @@ use ranch_platform::shares::{Owner, Share};
 
 use crate::core::app::App;
 use crate::core::auth::audit;
+use crate::http::connection::Peer;
+use crate::http::loopback;
 use crate::http::negotiate::{self, GZIP};
 use crate::http::response::{BodyError, EVENTS, Pieces, Response, ResponseBody};
 
@@ -41,8 +43,15 @@ const WHOLE_BYTES_MAX: usize = 1 << 20;
 /// How many times longer compressing takes than parsing, for `Budget::compute`.
 const COST: usize = 4;
 
+/// Whether to offer compressed requests (RFC 7694). Only a client that knows about codings gets the
+/// offer, and only if there is a network on which it could save time.
+pub fn is_offered(peer: Peer, request: &Parts) -> bool {
+    (request.headers.contains_key(ACCEPT_ENCODING) || request.method == Method::OPTIONS)
+        && !loopback::is_direct(peer, request)
+}
+
 /// Adds `Vary` if the coding depends on the request. Returns whether to call [`apply`].
-pub fn negotiate(request: &Parts, response: &mut Response) -> bool {
+pub fn negotiate(peer: Peer, request: &Parts, response: &mut Response) -> bool {
     // Small plain reads save the cost of `Vary`. Any client could use such a response.
     let sizes = if request.headers.contains_key(ACCEPT_ENCODING) { SIZES } else { PRIVATE_SIZES };
     let varies = response.status() == StatusCode::OK
@@ -57,6 +66,7 @@ pub fn negotiate(request: &Parts, response: &mut Response) -> bool {
         && request.method != Method::HEAD
         && !request.headers.contains_key(RANGE)
         && negotiate::prefers_gzip(&request.headers)
+        && !loopback::is_direct(peer, request)
 }
 
 /// Compresses a response where that pays. It must have no credentials, and only one tenant's data.
