@@ -33,6 +33,25 @@ async fn versions_are_listed_newest_first() {
 }
 
 #[tokio::test]
+async fn a_long_history_comes_in_large_pages() {
+    let (_router, client) = Router::with_client(WILL).await;
+    let ops = vec![json!({"op": "append", "c": "log", "text": "x"}); 1_000];
+    for _ in 0..12 {
+        succeed(&client, &format!("POST batch {}", json!({"ops": ops}))).await;
+    }
+    for (query, revisions, next) in [
+        ("limit=99999", 2_001..=12_000, json!("2001")),
+        ("after=2001", 1..=2_000, json!(null)),
+        ("after=2001&limit=1500", 501..=2_000, json!("501")),
+    ] {
+        let page = client.get(&format!("/api/v2/history/log?{query}")).await.json();
+        let found = page["results"].as_array().unwrap().iter().map(|it| it["revision"].as_u64());
+        assert!(found.eq(revisions.rev().map(Some)), "{query}");
+        assert_eq!(page["next"], next);
+    }
+}
+
+#[tokio::test]
 async fn a_scroll_is_read_and_restored_as_it_was() {
     let (_router, client) = edited().await;
     for (at, text, revision) in [

@@ -22,14 +22,14 @@ async fn the_first_listing_is_short_and_names_all_folders() {
     assert!((0..8).all(|area| first["folders"][format!("vault/Area {area}/")] == 50), "{first}");
     assert_eq!(first["results"][0]["title"], "Hay: a guide");
     assert_eq!(first["results"][0]["first_line"], "# Topic 0");
-    let (mut all, mut after) = (Vec::new(), Value::Null);
+    let (mut all, mut after, mut pages) = (Vec::new(), Value::Null, 0);
     while all.is_empty() || !after.is_null() {
         let mut page =
             answer_of(&client, "phext_toc", json!({"compact": true, "after": after})).await;
         all.append(page["results"].as_array_mut().unwrap());
-        after = page["next"].take();
+        (after, pages) = (page["next"].take(), pages + 1);
     }
-    assert_eq!(all.len(), 400);
+    assert_eq!((all.len(), pages), (400, 2));
     assert_eq!(all[1], json!({"coordinate": "vault/Area 0/Note 008.md", "title": "Topic 8"}));
     assert!(all[1..].iter().all(|it| it["title"].as_str().unwrap().starts_with("Topic ")));
 }

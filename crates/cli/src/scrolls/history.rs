@@ -2,10 +2,11 @@
 
 use clap::{ArgGroup, Args};
 use http::{Method, StatusCode};
-use ranch_api::history::History;
+use ranch_api::history::{History, Version, VersionOp};
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{PhextClient, RangeRequest};
 use ranch_proto::phext::DEFAULT_PHEXT;
+use serde_json::json;
 
 use super::ranges::{self, RangeError, ReportArgs};
 use super::scroll::{phext_clause, phext_client, print_response};
@@ -15,10 +16,8 @@ use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::{output, time};
 
-/// Maximum versions of one request.
-const PAGE: u64 = 1_000;
-/// The further columns of `--long`.
-const DETAILS: [&str; 3] = ["cause", "key_id", "key_label"];
+/// The largest `limit` that routers of 0.8.0 accept.
+const LIMIT_MAX: u64 = 1_000;
 
 /// Arguments of `ranch history`.
 #[derive(Debug, Args)]
@@ -119,11 +118,17 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
         .map_err(|reason| RangeError::NotOneScroll { given: args.at, reason })?;
     let mut client = phext_client(args.client)?;
     let mut left = args.limit.unwrap_or(u64::MAX);
-    let mut found = History::default();
+    let (mut found, mut is_empty) = (History::default(), true);
     while left > 0 {
-        let mut page = client.history(&at, left.min(PAGE), found.next.as_deref()).await?;
+        let limit = args.limit.map(|_| left.min(LIMIT_MAX));
+        let mut page = client.history(&at, limit, found.next.as_deref()).await?;
         left = left.saturating_sub(page.results.len() as u64);
-        found.results.append(&mut page.results);
+        if output::is_json() {
+            found.results.append(&mut page.results);
+        } else if !page.results.is_empty() {
+            output::line(&page.results.iter().map(|it| row(it, args.long)).collect::<String>())?;
+            is_empty = false;
+        }
         found.next = page.next;
         if found.next.is_none() {
             break;
@@ -132,19 +137,7 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
     if output::is_json() {
         return output::json(&found);
     }
-    for version in &found.results {
-        let version = serde_json::json!(version);
-        let mut columns =
-            Vec::from(["revision", "op", "bytes", "modified"].map(|name| cell(version.get(name))));
-        if args.long {
-            columns.extend(DETAILS.map(|name| cell(version.get(name))));
-        }
-        columns.extend(version.get("media_type").map(|name| cell(Some(name))));
-        columns.extend(version.get("c").map(|c| format!("as {}", cell(Some(c)))));
-        columns.extend(version.get("dropped").map(|_| "no longer kept".to_owned()));
-        output::line(&columns.join("\t"))?;
-    }
-    if found.results.is_empty() {
+    if is_empty {
         output::notice(&format!("{at} has no versions{}", phext_clause("in", &client)));
     }
     // The list is right without this notice.
@@ -153,6 +146,24 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
         output::notice(&format!("the history is complete {}", usage::completeness(&usage)));
     }
     Ok(())
+}
+
+/// The line of a version, with its line feed.
+fn row(version: &Version, is_long: bool) -> String {
+    let Version { revision, bytes, modified, cause, key_id, key_label, .. } = version;
+    let op = match version.op {
+        VersionOp::Write => "write",
+        VersionOp::Append => "append",
+        VersionOp::Delete => "delete",
+    };
+    let mut columns = vec![format!("{revision}\t{op}\t{bytes}\t{modified}")];
+    if is_long {
+        columns.extend([json!(cause), json!(key_id), json!(key_label)].map(|it| cell(Some(&it))));
+    }
+    columns.extend(version.media_type.clone());
+    columns.extend(version.c.as_ref().map(|c| format!("as {c}")));
+    columns.extend(version.dropped.then(|| "no longer kept".to_owned()));
+    columns.join("\t") + "\n"
 }
 
 /// Writes an earlier version of a scroll again, or of all that match a pattern.

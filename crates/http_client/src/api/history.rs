@@ -25,16 +25,17 @@ impl PhextClient {
         self.change(&call.with("at", moment)).await
     }
 
-    /// Lists one page of the versions of the scroll at `at`.
+    /// Lists one page of the versions of the scroll at `at`. Without a limit, the page is as large
+    /// as the router allows.
     pub async fn history(
         &self,
         at: &impl Display,
-        limit: u64,
+        limit: impl Into<Option<u64>>,
         after: Option<&str>,
     ) -> Result<History, ClientError> {
         let what = format!("listing the versions of {at}");
         let call = self.call(Method::GET, &resource("history", at), what);
-        self.http.ask_json(&call.with("limit", limit).with_some("after", after)).await
+        self.http.ask_json(&call.with_some("limit", limit.into()).with_some("after", after)).await
     }
 
     /// The storage of the tenant, and how far back its history is complete.

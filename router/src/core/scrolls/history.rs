@@ -24,7 +24,7 @@ use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{ScrollAddress, authors, past};
 use crate::http::date;
 
-/// Maximum versions in a response.
+/// Maximum versions on a page.
 pub const VERSIONS_MAX: u64 = 1_000;
 
 /// A version as clients receive it.

@@ -12,33 +12,58 @@ use crate::core::describe::{AT, Description, NUMBER, P, json, query};
 use crate::core::error::ApiError;
 use crate::core::forward::{ForwardError, text_of_upload};
 use crate::core::request::call::Call;
+use crate::core::response::output::Output;
 use crate::core::response::version_info;
 use crate::core::scrolls::files::Download;
 use crate::core::scrolls::history::{self, CompleteVersion, VERSIONS_MAX};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::uploads::Upload;
 use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, past, preconditions};
-use crate::http::response::{self, Response};
+use crate::http::response::{self, JSON, Response};
 use crate::http::{SMALL_BYTES, date};
 
-/// Lists the versions of a scroll and its deletions, newest first.
+/// Maximum versions in a response.
+const LISTED_MAX: u64 = 10_000;
+/// Size from which a response takes no further page of versions, in bytes.
+const LISTED_BYTES: usize = 1 << 20;
+
+/// Lists the versions of a scroll and its deletions, newest first. The route reserves memory for
+/// one page of the shard, and further pages follow only if there is spare memory.
 pub async fn history(
     call: &Call<'_>,
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let expected = "a whole number from 1 to 1000";
-    let limit = call.query.number("limit")?.unwrap_or(VERSIONS_MAX);
-    if !(1..=VERSIONS_MAX).contains(&limit) {
-        return Err(ApiError::BadParameter { field: "limit", expected });
+    let mut left = call.query.number("limit")?.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+    if left == 0 {
+        return Err(ApiError::BadParameter { field: "limit", expected: "at least 1" });
     }
-    let before = call.query.number("after")?.unwrap_or(0);
-    let page = history::list(call, caller, &address, before, limit as u32).await?;
-    let next = page.versions.last().filter(|_| page.more);
-    let next = next.map(|last| last.revision.to_string());
-    let results =
-        page.versions.iter().map(|change| history::described(call, caller, change)).collect();
-    Ok(response::json(StatusCode::OK, &History { results, next }))
+    let mut before = call.query.number("after")?.unwrap_or(0);
+    let (mut out, mut separator, mut memory) = (Output::default(), "", None);
+    out.extend_from_slice(br#"{"results":["#);
+    let next = loop {
+        let limit = left.min(VERSIONS_MAX) as u32;
+        let page = history::list(call, caller, &address, before, limit).await?;
+        for change in &page.versions {
+            out.extend_from_slice(std::mem::replace(&mut separator, ",").as_bytes());
+            let version = history::described(call, caller, change);
+            serde_json::to_writer(&mut out, &version).map_err(|_| ApiError::InvalidReply)?;
+        }
+        let Some(last) = page.versions.last().filter(|_| page.more) else { break None };
+        (before, left) = (last.revision, left - page.versions.len() as u64);
+        let reserve = || call.app.budget.texts.try_take(caller.owner(), 2 * LISTED_BYTES as u64);
+        let has_room = left > 0 && out.size() < LISTED_BYTES;
+        memory = memory.or_else(|| has_room.then(reserve)?);
+        if !has_room || memory.is_none() {
+            break Some(before.to_string());
+        }
+    };
+    out.extend_from_slice(format!(r#"],"next":{}}}"#, serde_json::json!(next)).as_bytes());
+    let mut response = out.into_response(JSON);
+    if let Some(memory) = memory {
+        response.body_mut().hold(memory);
+    }
+    Ok(response)
 }
 
 /// Reads an earlier version of a scroll.
@@ -144,8 +169,8 @@ pub const LIST: Description = Description::new(
     &[
         AT,
         P,
-        query("limit", NUMBER, "Maximum versions."),
+        query("limit", NUMBER, "Maximum versions, up to 10000. A page may end earlier."),
         query("after", NUMBER, "Continue after this revision."),
     ],
-    &[json::<ranch_api::history::History>(200, "Versions and deletions, newest first.")],
+    &[json::<History>(200, "Versions and deletions, newest first.")],
 );

@@ -1,15 +1,18 @@
-//! `phext_toc`: a page of scrolls. An agent pays for every token, so a page is short by default,
-//! and the first one names the folders in which the list continues.
+//! `phext_toc`: a page of scrolls. An agent pays for every token, so the first page is short by
+//! default, and names the folders in which the list continues. An agent that continues wants many
+//! scrolls, so later pages are as long as a result may be.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ranch_api::batch::batches;
 use ranch_proto::schema::{CountScrolls, ScanScrolls, Scroll};
 use ranch_proto::{Coordinate, Pattern};
 use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::super::RESULT_BYTES_MAX;
 use super::list::Details;
 use super::summary::{Summary, short};
 use super::{Items, ToolError};
@@ -21,10 +24,10 @@ use crate::core::response::version_info::printed_hash;
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{pages, scroll_counts};
 
-/// Size at which a page without a `limit` ends, in bytes.
-const PAGE_BYTES: usize = 3_500;
-/// Number of scrolls whose texts are read together.
-const BATCH: usize = 32;
+/// Size at which a first page without a `limit` ends, in bytes.
+const FIRST_PAGE_BYTES: usize = 3_500;
+/// Maximum scrolls whose texts are read together.
+const BATCH: usize = 64;
 /// Maximum bytes of folder names: in all, and if subfolders are included that could be left out.
 const FOLDER_BYTES_MAX: usize = 8_000;
 const SUBFOLDER_BYTES_MAX: usize = 1_500;
@@ -75,18 +78,22 @@ pub async fn toc(
     let pattern = pattern.as_deref().unwrap_or("*");
     let (phext, source) = (super::phext(phext.as_deref())?, Source::new(call, caller)?);
     let after = after.as_deref().map(Coordinate::parse).transpose()?;
+    let is_short = limit.is_none() && after.is_none();
+    let page_bytes = if is_short { FIRST_PAGE_BYTES } else { RESULT_BYTES_MAX };
     let scan = ScanScrolls {
         phext: phext.clone(),
         after: after.as_ref().map_or_default(Coordinate::to_key).into(),
         pattern: Pattern::parse(pattern)?.to_wire(),
+        // A scroll takes more bytes in JSON than in a scan. What does not fit is read in vain.
+        max_bytes: (page_bytes * 2 / 3) as u32,
         ..ScanScrolls::default()
     };
     let (mut pages, mut items) = (source.pages(scan, limit), Items::default());
     let more = 'list: loop {
         let page = pages.next().await?;
-        for batch in page.scrolls.chunks(BATCH) {
-            for (scroll, summary) in batch.iter().zip(Summary::of(&source, &phext, batch).await?) {
-                let is_full = limit.is_none() && items.bytes() >= PAGE_BYTES;
+        for batch in batches(page.scrolls, BATCH, |scroll| scroll.length as usize) {
+            for (scroll, summary) in batch.iter().zip(Summary::of(&source, &phext, &batch).await?) {
+                let is_full = items.bytes() >= page_bytes;
                 if is_full || !add(&mut items, scroll, &summary, compact == Some(true))? {
                     break 'list true;
                 }
