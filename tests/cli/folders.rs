@@ -3,12 +3,15 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use http::Method;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Child;
 
 use crate::cli::shell::Shell;
-use crate::support::{assert_contains, cli, pid_of, refusal, small_ranch, stdout, text};
+use crate::support::{
+    assert_contains, cli, metric_values, pid_of, refusal, small_ranch, stdout, text,
+};
 
 /// Number of notes for an operation with many steps.
 const NOTES: u64 = 30_000;
@@ -68,6 +71,34 @@ async fn a_mistake_with_a_folder_is_found_and_undone() {
     assert_eq!(output("list").await, "");
     output("tenant set will --history 30d").await;
     assert!(output("tenant show will --json").await.contains("2592000"));
+}
+
+#[tokio::test]
+async fn a_patch_reads_its_texts_in_batches() {
+    let (ranch, key) = small_ranch("will").await;
+    let mut client = ranch.client(Some(&key));
+    let long = "hay\n".repeat(150_000);
+    for crop in ["hay", "oats"] {
+        let note = |number| json!({"op": "write", "c": format!("n{number:03}"), "text": crop});
+        let others = [
+            json!({"op": "write", "p": "other", "c": "n000", "text": format!("{crop}\n")}),
+            json!({"op": "write", "c": "long", "text": format!("{long}{crop}\n")}),
+            json!({"op": "write", "c": "a.png", "base64": &"/w==/g=="[crop.len() / 4 * 4..][..4]}),
+        ];
+        let body = json!({"ops": (0..300).map(note).chain(others).collect::<Value>()}).to_string();
+        let reply = client.send(Method::POST, "/api/v2/batch", &[], body).await.unwrap();
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    }
+    let requests = async || {
+        metric_values(&ranch, "ranch_http_request_seconds_count").await.iter().sum::<f64>()
+    };
+    let before = requests().await;
+    let patch = stdout(&cli(&ranch, &key, "diff --all --at 303 --patch".split(' ')).await);
+    assert!((1.0..12.0).contains(&(requests().await - before)));
+    assert_eq!(patch.matches("\n-hay\n").count(), 302);
+    assert_eq!(patch.matches("\n+oats\n").count(), 302);
+    let other = "--- other/n000\trevision 301\n+++ other/n000\trevision 604\n@@ -1 +1 @@\n";
+    assert_contains(&patch, &["Binary file index/a.png was replaced\n", other]);
 }
 
 #[tokio::test]

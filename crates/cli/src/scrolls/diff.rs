@@ -2,17 +2,23 @@
 //! lines.
 
 mod patch;
+mod texts;
 
 use clap::Args;
 use http::StatusCode;
+use ranch_api::batch::batches;
 use ranch_api::ranges::{Differences, ScrollDifference};
 use ranch_http_client::api::PhextClient;
-use ranch_proto::{Coordinate, Pattern};
+use ranch_proto::Pattern;
 
 use super::scroll::phext_client;
 use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::{output, time};
+use texts::Texts;
+
+/// Maximum scrolls whose texts are read together.
+const BATCH: usize = 1_000;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -66,15 +72,18 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
             }
         })?;
         (all.at, all.until) = (page.at, page.until);
-        for scroll in page.results {
-            if output::is_json() {
-                all.results.push(scroll);
-            } else if args.patch {
-                print_patch(&client, &scroll).await?;
-            } else {
-                let kept = scroll.kept.map_or_default(|reason| format!("\t{reason}"));
-                output::line(&format!("{}\t{}\t{}{kept}", scroll.change, scroll.p, scroll.c))?;
+        if output::is_json() {
+            all.results.extend(page.results);
+        } else if args.patch {
+            for scrolls in batches(&page.results, BATCH, |it| texts::size(it)) {
+                print_patches(&client, &scrolls, page.at, page.until).await?;
             }
+        } else if !page.results.is_empty() {
+            let line = |scroll: &ScrollDifference| {
+                let kept = scroll.kept.as_ref().map_or_default(|reason| format!("\t{reason}"));
+                format!("{}\t{}\t{}{kept}\n", scroll.change, scroll.p, scroll.c)
+            };
+            output::line(&page.results.iter().map(line).collect::<String>())?;
         }
         (at, until, after) = (page.at.to_string(), Some(page.until.to_string()), page.next);
         if after.is_none() {
@@ -83,24 +92,32 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
     }
 }
 
-async fn print_patch(client: &PhextClient, scroll: &ScrollDifference) -> Result<(), CliError> {
-    let Ok(at) = Coordinate::parse(&scroll.c) else { return Ok(()) };
-    let client = client.in_phext(Some(&scroll.p));
-    let mut versions = [&scroll.before, &scroll.after].into_iter().flatten();
-    if versions.any(|version| version.media_type.is_some() && version.size > 0) {
-        return output::line(&format!("Binary file {}/{at} was {}", scroll.p, scroll.change));
+/// Prints the patches of scrolls that differ between the revisions `at` and `until`.
+async fn print_patches(
+    client: &PhextClient,
+    scrolls: &[&ScrollDifference],
+    at: u64,
+    until: u64,
+) -> Result<(), CliError> {
+    let (mut before, mut after) = tokio::try_join!(
+        Texts::read(client, scrolls, at, |scroll| scroll.before.as_ref()),
+        Texts::read(client, scrolls, until, |scroll| scroll.after.as_ref()),
+    )?;
+    for scroll in scrolls {
+        let ScrollDifference { p, c, change, .. } = scroll;
+        if texts::is_binary(scroll) {
+            output::line(&format!("Binary file {p}/{c} was {change}"))?;
+            continue;
+        }
+        let (old, new) = (before.take(scroll).await?, after.take(scroll).await?);
+        let hunks = patch::hunks(&String::from_utf8_lossy(&old), &String::from_utf8_lossy(&new));
+        let [old_name, new_name] = [&scroll.before, &scroll.after].map(|version| match version {
+            Some(version) => format!("{p}/{c}\trevision {}", version.revision),
+            None => "/dev/null".to_owned(),
+        });
+        if !hunks.is_empty() {
+            output::raw(format!("--- {old_name}\n+++ {new_name}\n{hunks}").as_bytes())?;
+        }
     }
-    let mut sides = [(); 2].map(|()| ("/dev/null".to_owned(), String::new()));
-    for (side, version) in sides.iter_mut().zip([&scroll.before, &scroll.after]) {
-        let Some(version) = version else { continue };
-        let text = client.read_version(&at, &version.revision.to_string()).await?;
-        let name = format!("{}/{at}\trevision {}", scroll.p, version.revision);
-        *side = (name, String::from_utf8_lossy(&text).into_owned());
-    }
-    let [(old_name, old), (new_name, new)] = &sides;
-    let hunks = patch::hunks(old, new);
-    if hunks.is_empty() {
-        return Ok(());
-    }
-    output::raw(format!("--- {old_name}\n+++ {new_name}\n{hunks}").as_bytes())
+    Ok(())
 }

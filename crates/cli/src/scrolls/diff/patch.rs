@@ -40,7 +40,7 @@ pub fn hunks(old: &str, new: &str) -> String {
 fn lines(mut text: &str) -> Vec<&str> {
     let mut lines = Vec::new();
     while !text.is_empty() {
-        let length = match text.find(['\r', '\n']) {
+        let length = match text.bytes().position(|byte| matches!(byte, b'\r' | b'\n')) {
             Some(at) if text[at..].starts_with("\r\n") => at + 2,
             Some(at) => at + 1,
             None => text.len(),
