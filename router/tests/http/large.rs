@@ -20,8 +20,9 @@ async fn large_scrolls_are_written_and_read_in_parts() {
     let (path, text) = (format!("/api/v2/write/{A}"), text());
     router.learn_leaders().await;
     client.post(&path, text.clone()).await.is(200, &format!("Updated {} bytes", text.len()));
-    // Between the trial and the commit, each command has up to 320 KiB, and two have more.
-    let commands = router.shards.take_calls().len() - 2;
+    // Besides the trial, the list of replaced parts and the commit, each command has up to 320 KiB,
+    // and two have more.
+    let commands = router.shards.take_calls().len() - 3;
     assert!((LENGTH / (320 << 10)..=LENGTH.div_ceil(160 << 10)).contains(&commands), "{commands}");
     client.post(&format!("/api/v2/insert?c={A}"), "end").await.is(200, "Inserted 3 bytes");
     let whole = format!("{text}end");
@@ -50,6 +51,26 @@ async fn large_scrolls_are_written_and_read_in_parts() {
         .delete(&format!("/api/v2/delete/{A}"))
         .await
         .is(200, &format!("Removed {} bytes", whole.len()));
+}
+
+#[tokio::test]
+async fn a_small_edit_sends_only_its_own_part_to_the_shard() {
+    let (router, client) = Router::with_client(WILL).await;
+    let (path, mut text) = (format!("/api/v2/write/{A}"), text());
+    router.learn_leaders().await;
+    client.post(&path, text.clone()).await.with_status(200);
+    for is_forgotten in [false, true] {
+        text.insert_str(text.floor_char_boundary(LENGTH / 2), "oats");
+        if is_forgotten {
+            router.shards.fail_at(Trigger::Command, &[Fault::None, Fault::ForgetUpload]);
+        }
+        router.shards.take_calls();
+        client.post(&path, text.clone()).await.with_status(200);
+        // The trial, the list of parts, the parts up to the edit, the others, and the commit.
+        let calls = router.shards.take_calls().len();
+        assert!(if is_forgotten { calls > 10 } else { calls == 5 }, "{calls}");
+        assert!(client.get(&format!("/api/v2/read/{A}")).await.text() == text);
+    }
 }
 
 #[tokio::test]

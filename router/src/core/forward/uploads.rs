@@ -2,17 +2,20 @@
 //! obtains the [`UploadId`].
 //!
 //! A large text or file of a single write also travels as an upload, which lasts only as long as
-//! its request.
+//! its request. Parts that the scroll has already are sent as hashes, so a small edit is cheap.
 
+use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future, stream};
 use ranch_platform::host;
 use ranch_platform::window::Window;
+use ranch_proto::parts::COMMAND_PARTS_MAX;
 use ranch_proto::schema::{
-    AddParts, ByteRange, Command, CommandResult, GetUpload, Op, OpStatus, Part, ReadRequest,
-    UploadReply, UploadedContents, op, read_reply, read_request,
+    AddParts, ByteRange, Command, CommandResult, GetUpload, ListParts, Op, OpStatus, Part,
+    ReadRequest, UploadReply, UploadedContents, op, read_reply, read_request,
 };
 use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX};
 use ranch_proto::{RequestId, Shards, parts};
@@ -67,6 +70,24 @@ pub fn text_of_upload(start: &[u8], length: u64) -> Bytes {
 pub(super) fn can_upload(command: &Command) -> bool {
     let is_long = |op: &Op| op.kind() == op::Kind::Write && op.text.len() as u64 > INLINE_MAX;
     matches!(&command.ops[..], [op] if is_long(op))
+}
+
+/// Removes the parts of one command from the beginning of the remaining contents. `known` parts
+/// lose their bytes, so a command can take several groups of them.
+fn take_parts(rest: &mut Bytes, known: &HashSet<Bytes>) -> Vec<Part> {
+    let mut parts = Vec::<Part>::new();
+    while !rest.is_empty() && parts.iter().all(|part| part.bytes.is_empty()) {
+        let mut after = rest.clone();
+        let group = take_group(&mut after, true);
+        if parts.len() + group.len() > COMMAND_PARTS_MAX {
+            break;
+        }
+        *rest = after;
+        parts.extend(group.into_iter().map(Part::of).map(|part| {
+            if known.contains(&part.hash) { Part { bytes: Bytes::new(), ..part } } else { part }
+        }));
+    }
+    parts
 }
 
 impl<S: Shards> Forward<S> {
@@ -166,16 +187,25 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         mut command: Command,
     ) -> Result<CommandResult, ForwardError> {
-        if let Some(refusal) = self.try_out(location, &command).await? {
+        let (trial, known) = (self.try_out(location, &command), self.replaced(location, &command));
+        let (refusal, known) = future::try_join(trial, Box::pin(known)).await?;
+        if let Some(refusal) = refusal {
             return Ok(refusal);
         }
         host::reached("a write is sent as an upload");
-        let upload = UploadId::random(location, &command.tenant);
+        let mut upload = UploadId::random(location, &command.tenant);
         let text = std::mem::take(&mut command.ops[0].text);
         let (length, hashed) = (text.len() as u64, text.clone());
         command.ops[0].text = text_of_upload(&text, length);
         let hash = host::spawn_blocking(move || xxh3_128(&hashed).to_be_bytes());
-        let last = self.send_contents(&upload, text).await;
+        let mut last = self.send_contents(&upload, text.clone(), known).await;
+        if last.as_ref().is_ok_and(|last| is(last, OpStatus::OpNotStaged)) {
+            // The replaced version is gone meanwhile. Ignore an error: the upload also expires.
+            let _ = self.abandon(&upload, 0).await;
+            upload = UploadId::random(location, &command.tenant);
+            last = self.send_contents(&upload, text.clone(), HashSet::new()).await;
+        }
+        drop(text);
         if matches!(last, Err(ForwardError::DiskShareUsed { .. })) {
             // Until they expire, the stored parts would take the room for a retry.
             let _ = self.abandon(&upload, 0).await;
@@ -215,23 +245,57 @@ impl<S: Shards> Forward<S> {
         Ok(result)
     }
 
-    /// Sends all parts of some contents. Returns the first refusal, or else the last result.
+    /// Hashes of the parts that a write would replace. The write also works with none of them.
+    async fn replaced(
+        &self,
+        location: TenantLocation,
+        command: &Command,
+    ) -> Result<HashSet<Bytes>, ForwardError> {
+        let (op, mut hashes, mut offset) = (&command.ops[0], HashSet::new(), 0);
+        // A short text must not pay for listing a huge file.
+        while offset < 2 * op.text.len() as u64 {
+            let (phext, coordinate) = (op.phext.clone(), op.coordinate.clone());
+            let list = ListParts { phext, coordinate, revision: u64::MAX, offset };
+            let (tenant, kind) = (command.tenant.clone(), Some(read_request::Kind::Parts(list)));
+            let read = ReadRequest { tenant, kind, files: true, ..ReadRequest::default() };
+            let page = match self.read(location, read).await.map(|reply| reply.kind) {
+                Ok(Some(read_reply::Kind::Parts(page))) => page,
+                // This may be the request by which the shard counts the call.
+                Err(error) if error.is_over_limit() => return Err(error),
+                _ => break,
+            };
+            hashes.extend(page.parts.iter().map(|part| part.hash.clone()));
+            offset += page.parts.iter().map(|part| u64::from(part.length)).sum::<u64>();
+            if page.parts.len() < COMMAND_PARTS_MAX {
+                break;
+            }
+        }
+        Ok(hashes)
+    }
+
+    /// Sends all parts of some contents, the `known` ones without their bytes. Returns the first
+    /// refusal, or else the last result.
     async fn send_contents(
         &self,
         upload: &UploadId,
         contents: Bytes,
+        known: HashSet<Bytes>,
     ) -> Result<CommandResult, ForwardError> {
-        let length = contents.len() as u64;
-        let cut = move |mut rest: Bytes| {
+        let (length, known) = (contents.len() as u64, Arc::new(known));
+        let cut = move |mut rest: Bytes, known: &HashSet<Bytes>| {
             let offset = length - rest.len() as u64;
-            let parts: Vec<_> = take_group(&mut rest, true).into_iter().map(Part::of).collect();
+            let parts = take_parts(&mut rest, known);
             // The trial has checked the quota.
             let add = AddParts { length, offset, replaced_bytes: length, ..AddParts::default() };
             (!parts.is_empty()).then_some((AddParts { parts, ..add }, rest))
         };
-        let groups = stream::try_unfold(contents, move |rest| async move {
-            // Use another thread: cutting and hashing would block this worker.
-            host::spawn_blocking(move || cut(rest)).await.map_err(|_| ForwardError::Unavailable)
+        let groups = stream::try_unfold(contents, move |rest| {
+            let known = Arc::clone(&known);
+            async move {
+                // Use another thread: cutting and hashing would block this worker.
+                let group = host::spawn_blocking(move || cut(rest, &known)).await;
+                group.map_err(|_| ForwardError::Unavailable)
+            }
         });
         let sent =
             groups.boxed().map(move |parts| async move { self.add_parts(upload, parts?).await });

@@ -30,7 +30,8 @@ pub enum Fault {
     TooManyRefusals,
     /// The state machine restarts after the command and after each of its steps, as in failovers.
     Restart,
-    /// For [`Trigger::Commit`]: the shard has forgotten the upload.
+    /// For [`Trigger::Commit`]: the shard has forgotten the upload. For a command that adds parts,
+    /// it lacks those without bytes.
     ForgetUpload,
     /// For [`Trigger::Part`]: the scroll gets this text first. An empty text deletes it.
     Replace(&'static str),

@@ -131,6 +131,11 @@ impl MemoryShards {
             (Fault::ForgetUpload, Body::Command(Command { commit: Some(commit), .. })) => {
                 commit.upload = RequestId::random().0.to_vec().into();
             }
+            (Fault::ForgetUpload, Body::Command(Command { add_parts: Some(add), .. })) => {
+                for part in add.parts.iter_mut().filter(|part| part.bytes.is_empty()) {
+                    part.hash = vec![0; part.hash.len()].into();
+                }
+            }
             (
                 Fault::Write(path, text),
                 Body::Command(Command { range: Some(range), tenant, .. }),
