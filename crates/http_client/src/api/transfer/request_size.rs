@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use ranch_api::batch::BATCH_BYTES;
 use ranch_proto::parts::PART_BYTES_MAX;
 
-/// Bytes of a request: at least, at first, and at most.
+/// Bytes of a request: at least, at first, and at most. The first one fits into one log entry.
 const BYTES_MIN: u64 = PART_BYTES_MAX as u64;
-const BYTES_FIRST: u64 = 512 << 10;
+const BYTES_FIRST: u64 = BATCH_BYTES as u64;
 const BYTES_MAX: u64 = 8 << 20;
 /// Requests grow while they take less than the first time, and shrink above the second.
 const QUICK: Duration = Duration::from_millis(1_500);
@@ -52,13 +53,16 @@ impl RequestSize {
 
     /// Records the time of a request with bytes, which began as one of `in_flight`.
     pub fn succeeded(&mut self, sent_bytes: u64, in_flight: usize, took: Duration) {
+        // What would still be quick, even if none of the time were due to distance.
+        let proven = sent_bytes * QUICK.as_millis() as u64
+            / ((took * self.brevity).as_millis() as u64).max(1);
         let took = took.saturating_sub(self.delay) * self.brevity;
         if took > SLOW {
             self.halve();
         } else if took < QUICK {
             let growth = match () {
                 () if self.has_failed => sent_bytes / 16,
-                () if took < QUICK / 4 => 3 * sent_bytes,
+                () if took < QUICK / 4 => (3 * sent_bytes).max(proven.saturating_sub(self.bytes)),
                 () => sent_bytes,
             };
             self.bytes = self.limit.min(self.bytes + growth);
@@ -124,6 +128,8 @@ mod tests {
         let (slow, mut distant) = (after_first(10, 500), after_first(450, 500));
         assert_eq!((slow.bytes(), slow.at_once()), (2 * BYTES_FIRST, 1));
         assert_eq!((distant.bytes(), distant.at_once()), (4 * BYTES_FIRST, AT_ONCE_MAX));
+        let fast = after_first(160, 80);
+        assert_eq!((fast.bytes(), fast.at_once()), (BYTES_MAX, AT_ONCE_MAX));
         distant.failed();
         after_successes(&mut distant, Duration::ZERO);
         assert_eq!(distant.at_once(), 1);

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Bytes that are read at once. Other work of the task waits only for one such read.
-pub(super) const PIECE_BYTES: u64 = 1 << 20;
+/// Bytes that are read at once. Other work of the task waits only for one such read. The
+/// allocator reuses buffers of this size, whereas it maps new memory for each MiB.
+pub(super) const PIECE_BYTES: u64 = 512 << 10;
 
 #[derive(Clone, Debug)]
 pub struct Source {
