@@ -98,7 +98,9 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
     match kind {
         Kind::Scan(scan) => is_unlimited(scan.limit),
         Kind::Many(many) => many.scrolls.len() > SMALL_SCROLLS_MAX as usize,
-        Kind::Changes(list) => list.wait_ms == 0 && is_unlimited(list.limit),
+        Kind::Changes(list) => {
+            list.latest_until > 0 || (list.wait_ms == 0 && is_unlimited(list.limit))
+        }
         Kind::Part(_) | Kind::Counts(_) | Kind::Search(_) | Kind::Differences(_) => true,
         Kind::Measure(measure) => measure.subject() != measure_phext::Subject::Version,
         Kind::Version(get) => get.part > 0,

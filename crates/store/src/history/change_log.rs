@@ -86,12 +86,8 @@ impl<'a> ChangeLog<'a> {
         self.view.for_each(
             keys::changes_after(self.group, self.tenant, after),
             |key, change| {
-                after = keys::last_number(key)
-                    .map_err(|source| StateError::Key { what: "change", source })?;
-                continues = visit(
-                    Record { revision: after, change, ..Record::default() },
-                    Stored::InOwnRow,
-                )?;
+                let record = own_record(key, change)?;
+                (after, continues) = (record.revision, visit(record, Stored::InOwnRow)?);
                 Ok(continues)
             },
         )?;
@@ -115,6 +111,39 @@ impl<'a> ChangeLog<'a> {
             }
         }
         Ok(true)
+    }
+
+    /// As [`ChangeLog::for_each`], but from the change with the revision `last` backwards.
+    pub(crate) fn for_each_reverse(
+        &self,
+        after: u64,
+        journal_start: u64,
+        last: u64,
+        mut visit: impl FnMut(Record<'_>, Stored) -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        let (first, mut continues) = (after.max(journal_start) + 1, true);
+        if first <= last {
+            let key = |page| keys::journal(self.group, self.tenant, page);
+            let pages = (key(page_of(first)), key(page_of(last) + 1));
+            self.view.for_each_reverse(pages, |_, mut page| {
+                let mut records = Vec::new();
+                while let Some(record) = Record::take(&mut page)? {
+                    records.extend((first..=last).contains(&record.revision).then_some(record));
+                }
+                while continues && let Some(record) = records.pop() {
+                    continues = visit(record, Stored::InJournal)?;
+                }
+                Ok(continues)
+            })?;
+        }
+        if continues && after < last {
+            let key = |revision| keys::change(self.group, self.tenant, revision);
+            self.view.for_each_reverse((key(after + 1), key(last + 1)), |key, change| {
+                continues = visit(own_record(key, change)?, Stored::InOwnRow)?;
+                Ok(continues)
+            })?;
+        }
+        Ok(continues)
     }
 
     /// The first of these pages of the journal that is stored.
@@ -181,4 +210,11 @@ impl<'a> ChangeLog<'a> {
         }
         Ok(None)
     }
+}
+
+/// A change that has its own row.
+fn own_record<'r>(key: &[u8], change: &'r [u8]) -> Result<Record<'r>, StateError> {
+    let revision =
+        keys::last_number(key).map_err(|source| StateError::Key { what: "change", source })?;
+    Ok(Record { revision, change, ..Record::default() })
 }

@@ -2,17 +2,18 @@
 //!
 //! The changes are read in order. A page is read as of a revision (`as_of`), and includes a change
 //! if it was its scroll's latest at that revision. `as_of` can be earlier than the tenant's last
-//! revision, so that a slow client reaches a consistent state while the tenant keeps changing.
+//! revision, so that a slow client reaches a consistent state while the tenant keeps changing. A
+//! page with `latest_until` is filled backwards, and then reversed.
 //!
 //! Deletions that the history covers are among the changes. The latest deletions also have rows of
 //! their own, which are merged in where the history does not reach. See [`super::shard`] for how
 //! all of these are written.
 
-mod of_phext;
+mod by_scrolls;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::iter::Peekable;
-use std::slice::Iter;
+use std::vec::IntoIter;
 
 use bytes::Bytes;
 use ranch_platform::host;
@@ -25,6 +26,7 @@ use ranch_proto::scope::Scope;
 use ranch_proto::sizes::WHOLE_MAX;
 
 use crate::compat::change_backfill;
+use crate::db::read::meter::ROW_WORK;
 use crate::db::read::view::View;
 use crate::db::totals::totals_rows::{ChangeTotals, UsageRow};
 use crate::error::{ReadError, StateError};
@@ -46,6 +48,8 @@ const PAGE_CHANGES: usize = 10_000;
 const PAGE_BYTES: usize = 1 << 20;
 /// Overhead of a change in an answer, in bytes.
 const CHANGE_BYTES: usize = 32;
+/// The work of passing a change without looking up its scroll, in the meter's unit.
+const SKIP_WORK: u64 = ROW_WORK / 8;
 
 /// Whether all scrolls of a shard have change rows.
 pub(crate) fn is_prepared(view: &View<'_>, group: GroupId) -> Result<bool, StateError> {
@@ -90,12 +94,16 @@ struct Page<'a> {
     deletions_after: u64,
     /// The revision of each scroll's last deletion, as far as deletions have rows.
     last_deletions: HashMap<&'a [u8], u64>,
+    /// Number of the rows that `last_deletions` comes from.
+    deletion_rows: u64,
     /// Results of [`Page::revision_of`] that were looked up in the history.
     earlier_revisions: HashMap<Vec<u8>, Option<u64>>,
+    /// If the page is filled backwards: the scrolls whose latest change it has passed.
+    passed: Option<HashSet<Vec<u8>>>,
     limit: usize,
     bytes: usize,
-    /// Number of changes that were read, but concern scrolls that the client does not ask for.
-    unrelated: usize,
+    /// Number of changes that were read, but are replaced or not requested.
+    unlisted: usize,
     reply: ChangesReply,
 }
 
@@ -157,10 +165,12 @@ pub(crate) fn page(
         history_start: totals.feed_start(),
         deletions_after,
         last_deletions: deletions.iter().map(|next| (&next.scroll[..], next.revision)).collect(),
+        deletion_rows: deletions.len() as u64,
         earlier_revisions: HashMap::new(),
         limit: if limit == 0 { limit_max } else { limit.min(limit_max) },
         bytes: 0,
-        unrelated: 0,
+        unlisted: 0,
+        passed: (list.latest_until > 0).then(HashSet::new),
         reply,
     };
     let mut reply = page.fill(&deletions)?;
@@ -250,25 +260,37 @@ impl Deletions<'_> {
 
 impl Page<'_> {
     fn fill(mut self, deletions: &[Deletion]) -> Result<ChangesReply, StateError> {
-        let before_history = deletions.partition_point(|next| next.revision <= self.history_start);
-        let mut deletions = deletions[..before_history].iter().peekable();
-        let log = self.changes;
-        let (start, last) = (self.usage.change_totals().journal_start(), self.reply.as_of);
+        let (after, as_of, is_reversed) =
+            (self.list.after, self.reply.as_of, self.passed.is_some());
+        let last = if is_reversed { as_of.min(self.list.latest_until) } else { as_of };
+        let before_history = |next: &&Deletion| next.revision <= self.history_start.min(last);
+        let mut deletions = self.in_order(deletions.iter().take_while(before_history)).peekable();
+        let (log, start) = (self.changes, self.usage.change_totals().journal_start());
         let (mut has_room, mut next_try, mut remaining) = (true, self.first_try_at()?, None);
-        log.for_each(self.list.after, start, last, |record, _| {
+        let visit = |record: Record<'_>, _| {
             if record.revision > last {
                 return Ok(false);
             }
             has_room = self.add_with_deletions(record, &mut deletions)?;
-            if has_room && self.unrelated >= next_try {
-                remaining = self.revisions_of_phext(record.revision)?;
+            if has_room && self.unlisted >= next_try {
+                let unread = if is_reversed {
+                    (after, record.revision - 1)
+                } else {
+                    (record.revision, last)
+                };
+                remaining = self.revisions_by_scrolls(unread)?;
                 // Back off, so that all failed tries together take about as long as the page
                 // itself.
                 next_try *= 4;
             }
             Ok(has_room && remaining.is_none())
-        })?;
-        let mut remaining = remaining.into_iter().flatten();
+        };
+        if is_reversed {
+            log.for_each_reverse(after, start, last, visit)?;
+        } else {
+            log.for_each(after, start, last, visit)?;
+        }
+        let mut remaining = self.in_order(remaining.into_iter().flatten());
         while has_room && let Some(revision) = remaining.next() {
             if let Some((change, length)) = log.load(revision)? {
                 let record = Record { revision, change: &change, length, ..Record::default() };
@@ -278,19 +300,34 @@ impl Page<'_> {
         while has_room && let Some(deletion) = deletions.next() {
             has_room = self.add_deletion(deletion)?;
         }
-        if has_room {
+        if is_reversed {
+            self.reply.omitted_until = if has_room { 0 } else { self.reply.complete_to - 1 };
+            self.reply.changes.reverse();
+        }
+        if has_room || is_reversed {
             self.reply.complete_to = last;
         }
         Ok(self.reply)
+    }
+
+    /// Brings ascending items into the order in which the page is filled.
+    fn in_order<T>(&self, items: impl Iterator<Item = T>) -> IntoIter<T> {
+        let mut items: Vec<T> = items.collect();
+        if self.passed.is_some() {
+            items.reverse();
+        }
+        items.into_iter()
     }
 
     /// Adds the deletions up to a change, and then the change. Returns false if the page ends.
     fn add_with_deletions(
         &mut self,
         record: Record<'_>,
-        deletions: &mut Peekable<Iter<'_, Deletion>>,
+        deletions: &mut Peekable<IntoIter<&Deletion>>,
     ) -> Result<bool, StateError> {
-        while let Some(deletion) = deletions.next_if(|next| next.revision <= record.revision) {
+        let due =
+            if self.passed.is_some() { record.revision..=u64::MAX } else { 0..=record.revision };
+        while let Some(deletion) = deletions.next_if(|next| due.contains(&next.revision)) {
             if !self.add_deletion(deletion)? {
                 return Ok(false);
             }
@@ -351,10 +388,18 @@ impl Page<'_> {
             // The rows of the latest deletions list a protected deletion.
             return Ok(self.pass(revision));
         }
+        if let Some(passed) = &mut self.passed {
+            if passed.contains(row.scroll) {
+                self.view.meter().charge_bytes(SKIP_WORK);
+                (self.unlisted, self.reply.complete_to) = (self.unlisted + 1, revision);
+                return Ok(true);
+            }
+            passed.insert(row.scroll.to_vec());
+        }
         let in_history = self.list.every && revision > self.history_start;
         let shared = if row.kind == ChangeKind::Delete { row.replaced } else { revision };
         let Some(mut change) = self.matching(row.scroll, shared)? else {
-            self.unrelated += 1;
+            self.unlisted += 1;
             return Ok(self.pass(revision));
         };
         change.revision = revision;
@@ -377,6 +422,7 @@ impl Page<'_> {
         }
         let is_replaced = self.revision_of(row.scroll, header.as_ref())? != Some(revision);
         if is_replaced && !in_history {
+            self.unlisted += 1;
             return Ok(self.pass(revision));
         }
         let (length, text) = match record.length {

@@ -1,6 +1,9 @@
 //! Reads whose work must not grow with the phext, the log or the tenant. Work is the number of
 //! bytes that a read gets from the database. Each reply is compared with that of a full scan.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::get_version::At;
@@ -297,4 +300,77 @@ fn the_changes_of_a_small_phext_take_the_same_work_in_a_large_tenant() {
     for (small, large) in small.into_iter().zip(large) {
         assert!(large < small * 3 / 2, "{large} against {small}");
     }
+}
+
+/// The revisions of the last `count` changes, from pages that are read backwards.
+fn latest(replica: &Replica, scope: &[&str], mut list: ListChanges, count: usize) -> Vec<u64> {
+    let mut found = Vec::new();
+    list.latest_until = u64::MAX;
+    while list.latest_until > 0 && found.len() < count {
+        let reply = ask(replica, scope, read_request::Kind::Changes(list.clone()));
+        let read_reply::Kind::Changes(page) = reply else { panic!("{reply:?}") };
+        found.splice(..0, page.changes.iter().map(|change| change.revision));
+        list.latest_until = page.omitted_until;
+    }
+    found
+}
+
+#[test]
+fn both_directions_list_the_last_change_of_each_scroll() {
+    // The history of the second tenant has dropped most changes.
+    for is_dropped in [false, true] {
+        let (mut replica, mut below, mut newest) = (Replica::new(), numbers(), BTreeMap::new());
+        for number in 0..1_500 {
+            let place = format!("{}/{}", ["a", "b"][below(2) as usize], below(9));
+            let (phext, op) = match below(40) {
+                0 => (PHEXT, delete(&place)),
+                1 => (PHEXT, write(&place, &format!("text {number}"))),
+                2 => ("other", write(&place, "x")),
+                _ => ("other", append("log", "more")),
+            };
+            let (scroll, is_deletion) = ((phext, op.coordinate.clone()), op.text.is_empty());
+            let drop_history = is_dropped && (1_200..1_300).contains(&number);
+            let command = Command { drop_history, ..command(vec![in_phext(phext, op)]) };
+            let result = &replica.run(1_000, command).results[0];
+            if !is_deletion || result.bytes > 0 {
+                newest.insert(scroll, result.revision);
+            }
+        }
+        for case in 0..16 {
+            let is = |bit: u32| (case >> bit) & 1 == 1;
+            let (phext, pattern) = (if is(0) { PHEXT } else { "" }, if is(1) { "a/" } else { "" });
+            let scope = if is(2) { &["a/"][..] } else { &[] };
+            let is_selected = |(name, key): &(&str, Bytes)| {
+                let is_below = Coordinate::from_key(key).unwrap().name().starts_with("a/");
+                (!is(0) || *name == PHEXT) && (is_below || !(is(1) || is(2)))
+            };
+            let selected = newest.iter().filter(|(scroll, _)| is_selected(scroll));
+            let mut expected: Vec<_> = selected.map(|(_, revision)| *revision).collect();
+            expected.sort_unstable();
+            let (phext, pattern, limit) = (phext.into(), pattern.into(), u32::from(is(3)) * 3);
+            let list = ListChanges { phext, pattern, limit, deletions_after: 1, ..<_>::default() };
+            assert_eq!(latest(&replica, scope, list.clone(), usize::MAX), expected, "{list:?}");
+            let forwards = changes(&replica, scope, ListChanges { limit: 0, ..list });
+            assert!(forwards.iter().map(|change| change.revision).eq(expected), "{case}");
+        }
+    }
+}
+
+#[test]
+fn recent_changes_take_the_same_work_in_a_long_history() {
+    let [short, long] = [1_000, 10_000].map(|count| {
+        let mut replica = Replica::new();
+        apply_all(&mut replica, [write("notes/a", "1"), write("notes/b", "2"), delete("notes/b")]);
+        apply_all(&mut replica, (0..count).map(|_| append("log", "more")));
+        let list = ListChanges { limit: 50, deletions_after: 1, ..ListChanges::default() };
+        let measured = |replica: &Replica, list: &ListChanges, expected| {
+            work(|| assert_eq!(latest(replica, &[], list.clone(), 50).len(), expected))
+        };
+        let forwards = work(|| assert_eq!(changes(&replica, &[], list.clone()).len(), 3));
+        let backwards = measured(&replica, &list, 3);
+        apply_all(&mut replica, (0..count).map(|number| write(&format!("b/{number}"), "x")));
+        let notes = ListChanges { pattern: "notes/".into(), ..list.clone() };
+        [forwards, backwards, measured(&replica, &list, 50), measured(&replica, &notes, 2)]
+    });
+    assert!(short.iter().zip(long).all(|(short, long)| long < short * 3 / 2), "{long:?} {short:?}");
 }

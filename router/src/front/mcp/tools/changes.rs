@@ -179,9 +179,8 @@ async fn following(
 
 /// The latest changes, in order.
 ///
-/// Shards list changes forwards, and most revisions may be unused or concern other scrolls. So this
-/// function searches backwards in ranges of revisions, which grow while they fit on a page, and
-/// shrink when they do not.
+/// A node of the previous release lists the first changes of a range of revisions instead. So the
+/// range shrinks until it fits on a page, and then grows again.
 async fn latest(
     call: &Call<'_>,
     caller: &Caller,
@@ -189,12 +188,14 @@ async fn latest(
 ) -> Result<CallToolResult, ApiError> {
     let now = watcher::read_revision(call.app, caller).await?;
     let mut found = Vec::new();
-    let (mut end, mut revisions) = (now.revision, LATEST as u64);
+    let (mut end, mut revisions) = (now.revision, u64::MAX);
     // The first revision of a tenant is never a deletion.
     let mut deletions_after = now.resumable_from.max(1);
     while end > 0 && found.len() < LATEST {
         let after = end.saturating_sub(revisions);
-        let range = ListChanges { after, deletions_after, limit: PAGE, ..list.clone() };
+        let limit = LATEST as u32;
+        let range =
+            ListChanges { after, deletions_after, limit, latest_until: end, ..list.clone() };
         let mut page = watcher::read_changes(call.app, caller, range).await?;
         if page.too_old && deletions_after < page.revision {
             // The shard does not have all of these deletions any more.
@@ -204,7 +205,8 @@ async fn latest(
         } else if page.complete_to >= end {
             page.changes.retain(|change| change.revision <= end);
             found.extend(page.changes.into_iter().rev());
-            (end, revisions) = (after, revisions.saturating_mul(RANGE_GROWTH));
+            end = after.max(page.omitted_until);
+            revisions = revisions.saturating_mul(RANGE_GROWTH);
         } else if page.complete_to > after {
             revisions = (end - page.complete_to).div_ceil(2);
         } else {
