@@ -54,6 +54,10 @@ pub enum Feature {
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
     FolderMoves,
+    /// An undo by key moves back the scrolls that others have edited since the key moved them.
+    ReturnedEdits,
+    /// A move can list single scrolls and their new addresses.
+    ListedMoves,
     /// The processes of a cluster on loopback accept only their account's key.
     PrivateLoopback,
     /// A listed node can get its first machine key from a member, and another after a readmission.
@@ -163,6 +167,8 @@ impl Feature {
             | Self::InheritedExpiry
             | Self::RecursiveErasure
             | Self::FolderMoves
+            | Self::ReturnedEdits
+            | Self::ListedMoves
             | Self::PrivateLoopback
             | Self::Healing
             | Self::Readmission => 10,

@@ -1,5 +1,6 @@
 //! Differences and restores of one key's changes. The model covers their combinations.
 
+use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
 use crate::child_keys;
@@ -99,7 +100,8 @@ async fn an_author_is_never_ignored() {
 
 #[tokio::test]
 async fn an_undo_never_leaves_two_copies_of_a_moved_note() {
-    let (_router, will, anna) = with_anna().await;
+    let (router, will, anna) = with_anna().await;
+    router.set_version(Feature::ReturnedEdits.since() - 1);
     for (client, request) in [
         (&will, "PUT write/notes/edited old"),
         (&will, "PUT write/notes/outside old"),
@@ -256,4 +258,98 @@ async fn an_undo_removes_a_deadline_even_if_it_cannot_merge() {
         assert!(!found.headers.contains_key("x-ranch-ttl"), "the key's deadline remains: {name}");
         assert!(found.text() == format!("{new}er"), "{name}");
     }
+}
+
+/// The paths and texts of all notes.
+async fn notes(client: &Client) -> Vec<[String; 2]> {
+    let mut notes = Vec::new();
+    for path in succeed(client, "GET list").await.text().lines() {
+        let path = path.split(':').next().unwrap();
+        let text = succeed(client, &format!("GET read/{path}")).await.text().to_owned();
+        notes.push([path.to_owned(), text]);
+    }
+    notes
+}
+
+#[tokio::test]
+async fn an_edited_note_moves_back_with_its_edit_and_its_links() {
+    // The undo visits the new folder before or after the old one. Each note fills a step.
+    for (to, filler) in [("a/old", 0), ("a/old", 80_000), ("z/old", 80_000)] {
+        let (_router, will, anna) = with_anna().await;
+        let filler = "hay".repeat(filler);
+        let plan = |up: &str, folder: &str| {
+            let new = format!("[x]({up}todo.md), [[{folder}/seeds]], [y](seeds.md)");
+            format!("See [home]({up}index.md) first.\n\n{new}\n\n{filler}")
+        };
+        for (client, request) in [
+            (&will, "PUT write/index.md [plan](farm/plan.md)".to_owned()),
+            (&will, format!("PUT write/farm/plan.md See [home](../index.md).\n\n{filler}")),
+            (&will, format!("PUT write/farm/seeds.md Oats{filler}")),
+            (&anna, format!("POST move?from=farm/&to={to}/&update_links=true")),
+            (&will, format!("PUT write/{to}/plan.md {}", plan("../../", to))),
+            (&will, format!("PUT write/{to}/new.md Mine")),
+            (&will, format!("PUT write/index.md The [plan]({to}/plan.md)")),
+        ] {
+            succeed(client, &request).await;
+        }
+        let (edited, mut reports) = (notes(&will).await, Vec::new());
+        let mut expected = [
+            ["farm/plan.md".to_owned(), plan("../", "farm")],
+            ["farm/seeds.md".to_owned(), format!("Oats{filler}")],
+            ["index.md".to_owned(), "The [plan](farm/plan.md)".to_owned()],
+            [format!("{to}/new.md"), "Mine".to_owned()],
+        ];
+        expected.sort();
+        for (query, scrolls) in [("&dry_run=true", 5), ("", 5), ("", 0)] {
+            let undo = format!("POST restore/*?recursive=true&at=3&by=Anna{query}");
+            let report = succeed(&will, &undo).await.json();
+            assert!(report["scrolls"] == scrolls && report["kept"].is_null(), "{report}");
+            reports.push(report);
+        }
+        assert!(
+            notes(&will).await == expected,
+            "{to}: {:.999}",
+            json!(notes(&will).await).to_string()
+        );
+        let at = &reports[1]["undo_at"];
+        succeed(&will, &format!("POST restore/*?recursive=true&at={at}&operation=true")).await;
+        assert!(notes(&will).await == edited, "the undo cannot be undone");
+        succeed(&will, "POST restore/*?recursive=true&at=3&by=Anna").await;
+        assert!(notes(&will).await == expected, "the undo cannot be repeated");
+    }
+}
+
+#[tokio::test]
+async fn a_note_returns_from_several_moves_and_keeps_its_authors() {
+    let (router, will, anna) = with_anna().await;
+    let (bob, _) = child_keys::create(&router, &will, json!({"label": "bob"})).await;
+    for (client, request) in [
+        (&will, "PUT write/a.md one\n\ntwo\n\nthree\n"),
+        (&will, "PUT write/other.md old"),
+        (&anna, "PUT write/a.md anna\n\ntwo\n\nthree\n"),
+        (&anna, "POST move?from=a.md&to=b.md"),
+        (&bob, "PUT write/b.md anna\n\nbob\n\nthree\n"),
+        (&anna, "POST move?from=b.md&to=c.md"),
+        (&anna, "PUT write/c.md anna\n\nbob\n\nanna\n"),
+        (&anna, "POST move?from=other.md&to=conflict.md"),
+        (&anna, "PUT write/conflict.md anna"),
+        (&will, "PUT write/conflict.md will"),
+    ] {
+        succeed(client, request).await;
+    }
+    for (query, scrolls, kept, [name, text]) in [
+        ("c.md?by=Anna", 0, 1, ["c.md", "anna\n\nbob\n\nanna\n"]),
+        ("*?by=Anna", 4, 1, ["a.md", "one\n\nbob\n\nthree\n"]),
+        ("*?by=Anna", 0, 1, ["other.md", "will"]),
+        ("*?by=bob", 1, 0, ["a.md", "one\n\ntwo\n\nthree\n"]),
+    ] {
+        let report =
+            succeed(&will, &format!("POST restore/{query}&recursive=true&at=2")).await.json();
+        let total = report["kept"]["total"].as_u64().unwrap_or(0);
+        assert!(report["scrolls"] == scrolls && total == kept, "{query}: {report}");
+        send(&will, &format!("GET read/{name}")).await.is(200, text);
+        assert_eq!(notes(&will).await.len(), 2);
+    }
+    succeed(&will, "DELETE history/other.md").await;
+    assert_eq!(send(&will, "GET read/conflict.md?at=13").await.status, 410);
 }

@@ -316,7 +316,9 @@ impl Move {
         // Any other path may be the name of a note that is somewhere else.
         let follows = target.is_some() && link.spelling.syntax != Syntax::Wiki;
         let target = target.unwrap_or(old);
-        if !(is_relative(path) || is_folder || follows) || target == place(folders.new) {
+        // Other programs do not stop at the root.
+        let is_same = target == place(folders.new) && ups <= folders.new.matches('/').count();
+        if !(is_relative(path) || is_folder || follows) || is_same {
             return None;
         }
         let target = if is_folder && !target.is_empty() { target + "/" } else { target };

@@ -8,8 +8,11 @@
 //! and an undo takes back all linked addresses or none. So no scroll is lost or doubled.
 //!
 //! Edits that others have followed with their own are [merged](merging) out of the text. Such a
-//! restore cancels only the changes that it names, and otherwise counts as an edit.
+//! restore cancels only the changes that it names, and otherwise counts as an edit. A scroll that
+//! others have edited after the author's move [returns](journey) with these edits.
 
+mod journey;
+mod links;
 mod merging;
 
 use std::collections::BTreeMap;
@@ -34,12 +37,22 @@ pub(crate) struct Authorship<'a> {
     pub(crate) follows_moves: bool,
     /// Whether an undo reverses expiries, and merges texts.
     pub(crate) undoes_completely: bool,
+    /// An edited scroll moves back unless it has changed after this revision, as it may in an
+    /// earlier step of the undo. With `None`, it never does.
+    pub(crate) returns_edits_until: Option<u64>,
 }
 
 /// Whether one of these keys, or a descendant, has made a change.
 pub(super) fn is_made_by(details: &ChangeDetails, key_ids: &[String]) -> bool {
     let ancestors = details.ancestors.iter().flat_map(|it| &it.key_ids);
     ancestors.chain([&details.key_id]).any(|id| key_ids.contains(id))
+}
+
+/// Whether a later restore has cancelled a change. `restored` is the version that it has brought
+/// back, or 0 for the scroll's previous absence, until the changes reach that state.
+fn is_cancelled(restored: &mut Option<u64>, revision: u64, is_deletion: bool) -> bool {
+    restored.take_if(|it| if *it == 0 { is_deletion } else { revision <= *it });
+    restored.is_some()
 }
 
 /// A scroll before and after some changes.
@@ -58,7 +71,8 @@ pub(crate) struct Contribution {
 #[derive(Default)]
 pub(crate) struct Undo {
     pub(crate) version: Option<Version>,
-    /// For a version from before a move: its header key, and the move to the present address.
+    /// For a version from before a move: its header key, and the move to the present address. For
+    /// one from the end of a journey: its header key, and the version that had moved away.
     pub(crate) carried: Option<(Vec<u8>, u64)>,
     /// These replace the version's deadline and text, if they contain the author's earlier changes.
     pub(crate) expires_ms: Option<u64>,
@@ -103,6 +117,8 @@ struct Work {
     has_arrived: bool,
     /// The changes that later merges have cancelled.
     undone: Undone,
+    /// The scroll returns to this version's address, so the later moves count like edits.
+    returns_to: Option<u64>,
 }
 
 impl Authorship<'_> {
@@ -112,17 +128,35 @@ impl Authorship<'_> {
         at: &Address<'_>,
         read_bytes: &mut u64,
     ) -> Result<Contribution, StateError> {
-        let (past, work) = (self.past, self.work(at)?);
+        let work = self.work(at)?;
+        let found = self.contribution(at, &work, at.header.map(Version::Current), read_bytes)?;
+        let may_return =
+            self.returns_edits_until.is_some() && work.runs.iter().any(|it| it.has_move);
+        let journey = if may_return { self.journey(at)? } else { None };
+        let Some(journey) = journey else { return Ok(found) };
+        let returned = self.of_journey(at, &journey, read_bytes)?;
+        Ok(Contribution { shown: found.shown.or(returned.shown), ..returned })
+    }
+
+    /// The undo of the `work` that has led to the version `last`.
+    fn contribution(
+        &self,
+        at: &Address<'_>,
+        work: &Work,
+        last: Option<Version>,
+        read_bytes: &mut u64,
+    ) -> Result<Contribution, StateError> {
+        let past = self.past;
         let (open, closed) = work.runs.split_at(self.undone_runs(at, &work.runs)?);
         let mut differ = |keys: [&[u8]; 2], states| past.differ(keys, states, read_bytes);
         let mut found = Contribution::default();
-        let (mut key, mut remaining) = (at.key, at.header.map(Version::Current));
+        let (mut key, mut remaining) = (at.key, last);
         if let (Some(oldest), Some(newest)) = (open.last(), open.first()) {
             let states = self.states(at, oldest, newest)?;
             (key, remaining) = (oldest.scroll.as_slice(), states[0]);
             if differ([key, &newest.scroll], states)? {
                 found.shown = Some(states);
-                if !self.undoes_both_ends(at, &work)? {
+                if !self.undoes_both_ends(at, work)? {
                     let obstacle =
                         if work.has_arrived { Obstacle::MovedHere } else { Obstacle::ChangedLater };
                     return Ok(Contribution { obstacle: Some(obstacle), ..found });
@@ -224,10 +258,7 @@ impl Authorship<'_> {
     fn work(&self, at: &Address<'_>) -> Result<Work, StateError> {
         let barrier = self.past.revision_for(at.key, self.period.0)?;
         let mut work = Work { barrier, ..Work::default() };
-        let mut origin = self.add_runs(at, u64::MAX, true, &mut work)?;
-        while let Some((key, revision)) = origin {
-            origin = self.add_runs(&self.address(&key)?, revision, true, &mut work)?;
-        }
+        self.follow(at, u64::MAX, &mut work)?;
         if let Some(moved_at) = work.moved_at {
             work.stage = Stage::Changed;
             let undone = std::mem::take(&mut work.undone);
@@ -235,6 +266,15 @@ impl Authorship<'_> {
             work.undone = undone;
         }
         Ok(work)
+    }
+
+    /// Adds the changes of the scroll that was at an address at the revision `last`.
+    fn follow(&self, at: &Address<'_>, last: u64, work: &mut Work) -> Result<(), StateError> {
+        let mut origin = self.add_runs(at, last, true, work)?;
+        while let Some((key, revision)) = origin {
+            origin = self.add_runs(&self.address(&key)?, revision, true, work)?;
+        }
+        Ok(())
     }
 
     /// Adds the changes at an address up to the revision `last`. If it `stops_at_origin`, it
@@ -247,14 +287,12 @@ impl Authorship<'_> {
         work: &mut Work,
     ) -> Result<Option<(Vec<u8>, u64)>, StateError> {
         let (past, mut is_in_run, mut found) = (self.past, false, None);
-        // The version that a restore has brought back; 0 for the scroll's previous absence.
         let mut restored = None::<u64>;
-        // The version from before that one's move, if the restore has gone further back.
+        // The version from before the restored one's move, if the restore has gone further back.
         let mut carried = None::<Box<Origin>>;
         let from = past.revision_for(at.key, self.period.0)?;
         past.for_each_change(at, (from, last), |revision, is_deletion| {
-            restored.take_if(|it| if *it == 0 { is_deletion } else { revision <= *it });
-            if restored.is_some() {
+            if is_cancelled(&mut restored, revision, is_deletion) {
                 return Ok(true);
             }
             if merging::includes(&work.undone, revision) {
@@ -264,7 +302,9 @@ impl Authorship<'_> {
             }
             let details = past.changes.details(revision)?.unwrap_or_default();
             let (carried_origin, is_move) = (carried.take(), details.cause() == Cause::Move);
-            if self.is_own(at, revision, &details)? {
+            let is_taken_back =
+                is_move && stops_at_origin && work.returns_to.is_some_and(|it| revision > it);
+            if !is_taken_back && self.is_own(at, revision, &details)? {
                 if is_move && work.stage == Stage::Untouched {
                     // An end that the history lacks is behind every barrier.
                     let end = self.other_end(revision, &details)?;
@@ -275,11 +315,17 @@ impl Authorship<'_> {
                 work.add(at.key, revision, is_move, std::mem::replace(&mut is_in_run, true));
                 return Ok(true);
             }
-            let is_edit =
-                details.undone.is_some() || (!is_deletion && details.cause() == Cause::Unspecified);
+            let is_return = journey::is_return(&details);
+            let is_edit = is_return
+                || is_taken_back
+                || details.undone.is_some()
+                || (!is_deletion && details.cause() == Cause::Unspecified);
             if let Some(undone) = &details.undone {
                 work.undone.runs.extend(&undone.runs);
-            } else if details.cause() == Cause::Restore && (is_deletion || details.reverts_to > 0) {
+            } else if !is_edit
+                && details.cause() == Cause::Restore
+                && (is_deletion || details.reverts_to > 0)
+            {
                 // Before cluster version 6, a restore did not record its version.
                 (restored, carried) = (Some(details.reverts_to), details.origin);
                 return Ok(true);
@@ -289,12 +335,19 @@ impl Authorship<'_> {
                 work.barrier = revision;
             }
             let end = if is_move { self.other_end(revision, &details)? } else { None };
-            let origin = carried_origin.or(details.origin).filter(|_| is_move && stops_at_origin);
+            let origin = carried_origin
+                .or(details.origin)
+                .filter(|_| (is_move || is_return) && stops_at_origin);
             if let Some(origin) = origin {
                 let key = past.changes.header_key(&origin.phext, &origin.coordinate);
                 if past.is_in_scope(&key)? {
-                    work.stage = work.stage.max(Stage::Moved);
-                    work.moved_at.get_or_insert(revision);
+                    if is_edit {
+                        work.stage = work.stage.max(Stage::Edited);
+                    } else {
+                        work.stage = work.stage.max(Stage::Moved);
+                        work.moved_at.get_or_insert(revision);
+                    }
+                    work.returns_to = is_return.then_some(details.reverts_to).or(work.returns_to);
                     found = Some((key, origin.revision));
                     return Ok(false);
                 }

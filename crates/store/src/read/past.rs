@@ -142,8 +142,17 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     let period = (list.at.min(list.until), list.at.max(list.until));
     let (key_ids, phext, undoes_completely) = (&list.authors, &list.phext, list.undoes_completely);
     let (pattern, follows_moves) = (&pattern, true);
-    let authorship =
-        Authorship { past, key_ids, period, phext, pattern, follows_moves, undoes_completely };
+    let returns_edits_until = list.returns_edited.then_some(u64::MAX);
+    let authorship = Authorship {
+        past,
+        key_ids,
+        period,
+        phext,
+        pattern,
+        follows_moves,
+        undoes_completely,
+        returns_edits_until,
+    };
     // A later move takes an author's changes to another address.
     let changed = if key_ids.is_empty() { period } else { (period.0, u64::MAX) };
     let has_ended = past.walk_changed(selection, changed, |at| {

@@ -6,6 +6,7 @@ use http::StatusCode;
 use ranch_api::ranges::{ComparedVersion, Differences, ScrollDifference};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{Difference, ListDifferences, VersionInfo, read_reply, read_request};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Pattern, ScrollType};
 
 use crate::core::auth::Caller;
@@ -58,6 +59,7 @@ pub async fn respond(
         limit: 0,
         authors,
         undoes_completely: true,
+        returns_edited: call.app.directory().read().allows(Feature::ReturnedEdits),
     };
     let mut found = differences(&source, list, limit as usize).await?;
     let is_cut = found.len() as u64 > limit;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::expiry::Deadline;
 use super::keys::Key;
+use super::links::OPENING;
 use super::{Call, Change, Stop, Tenant};
 use crate::op::{Place, Revision, Selection};
 use crate::shape::Certainty;
@@ -64,6 +65,18 @@ impl Author<'_> {
         Certainty::yes_or(touches.any(|it| *it > self.period.0), Certainty::Maybe)
     }
 
+    /// Whether a change is the target of the author's move, which somebody else has edited since.
+    fn has_moved_before_edit(&self, change: &Change) -> bool {
+        let later =
+            self.tenant.changes_of(&change.place).filter(|it| it.revision > change.revision);
+        let mut edits = later
+            .filter(|it| it.content.is_some() && (it.cause.is_none() || !it.undone.is_empty()));
+        change.cause == Some("move")
+            && change.content.is_some()
+            && self.has_made(change)
+            && edits.any(|it| !self.has_made(it))
+    }
+
     fn has_made(&self, change: &Change) -> bool {
         let (at, until) = self.period;
         let is_own = |it: &Change| self.has_key_of(it) && (at + 1..=until).contains(&it.revision);
@@ -102,8 +115,12 @@ impl<'a> Call<'a> {
         }
         let id = self.tenant.key(key).and_then(|key| key.id.as_ref());
         let (tenant, keys) = (self.tenant, self.tenant.family(key));
-        id.map(|_| Author { tenant, key: self.key, keys, period, selected })
-            .ok_or(Stop::Unspecified("the key has no id"))
+        id.ok_or(Stop::Unspecified("the key has no id"))?;
+        let author = Author { tenant, key: self.key, keys, period, selected };
+        if tenant.changes.iter().any(|it| author.has_moved_before_edit(it)) {
+            return Err(Stop::Unspecified("an edited scroll may move back"));
+        }
+        Ok(author)
     }
 
     pub(super) fn work_of(&self, author: &Author<'_>, place: &Place) -> Result<Work<'a>, Stop> {
@@ -351,7 +368,12 @@ fn runs<'e, 'a>(events: &'e [Event<'a>]) -> impl Iterator<Item = &'e [Event<'a>]
 /// specifies those of unrelated texts, and of edits that others have only put numbered lines above.
 fn without(now: &str, before: &str, after: &str) -> Result<Option<String>, Stop> {
     let shares_line = |one: &str, other: &str| one.lines().any(|a| other.lines().any(|b| a == b));
-    if !shares_line(now, before) && !shares_line(now, after) && !shares_line(before, after) {
+    let both_have_links = [now, after].iter().all(|text| text.contains(OPENING));
+    if !both_have_links
+        && !shares_line(now, before)
+        && !shares_line(now, after)
+        && !shares_line(before, after)
+    {
         return Ok(None);
     }
     let is_numbered = |top: &&str| {

@@ -6,7 +6,7 @@ use super::{Call, Change, Stop};
 use crate::op::{Content, Phext, Place};
 use crate::shape::{Shape, fields};
 
-const OPENING: &str = "[x](</";
+pub(super) const OPENING: &str = "[x](</";
 const CLOSING: &str = ">)";
 
 /// A link to a path; `None` if the path needs escapes or may be taken for a coordinate.

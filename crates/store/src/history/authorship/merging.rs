@@ -4,9 +4,9 @@
 //! undo merges them again.
 
 use ranch_merge::{as_text, memory_bytes};
-use ranch_proto::schema::{MergedText, Undone, undone};
+use ranch_proto::schema::{Cause, MergedText, Undone, undone};
 
-use super::{Authorship, Run, Undo};
+use super::{Authorship, Run, Undo, links};
 use crate::error::StateError;
 use crate::history::past::{Address, Version};
 
@@ -101,20 +101,33 @@ impl Authorship<'_> {
             return Ok(None);
         }
         *work += memory;
-        let merged = ranch_merge::merge_strictly(&self.past.coordinate(at.key)?.name(), versions);
+        let (note, details) = (self.past.coordinate(at.key)?, self.past.changes.details(run.last)?);
+        // Among all edits, only a move's edits of links belong to an operation.
+        let is_of_move =
+            details.is_some_and(|it| it.operation > 0 && it.cause() == Cause::Unspecified);
+        let merged = if is_of_move && self.returns_edits_until.is_some() {
+            links::revert(&note, versions)
+        } else {
+            None
+        };
+        let merged = merged.or_else(|| ranch_merge::merge_strictly(&note.name(), versions));
         // Writing an empty text would delete the scroll.
         Ok(merged.filter(|text| (1..=TEXT_BYTES_MAX as usize).contains(&text.len())))
     }
 
     /// The text of a version; `None` if it is a file, too large or lost.
-    fn text(&self, key: &[u8], version: Option<Version>) -> Result<Option<String>, StateError> {
+    pub(super) fn text(
+        &self,
+        key: &[u8],
+        version: Option<Version>,
+    ) -> Result<Option<String>, StateError> {
         let version = version.filter(|it| !it.is_file() && it.length() <= TEXT_BYTES_MAX);
         let bytes = version.map(|version| self.past.contents(key, version)).transpose()?;
         Ok(bytes.flatten().and_then(|bytes| as_text(&bytes).map(str::to_owned)))
     }
 
     /// The last deadline of a version; 0 if it had none.
-    fn deadline(&self, version: Option<Version>) -> Result<u64, StateError> {
+    pub(super) fn deadline(&self, version: Option<Version>) -> Result<u64, StateError> {
         Ok(match version {
             Some(Version::Current(header)) => header.expires_ms,
             Some(Version::Earlier(it)) => {

@@ -544,8 +544,19 @@ impl<'a> Planner<'a> {
             return Ok(here(past.version_at(at, self.progress.at)?, until));
         }
         let period = (self.progress.at, until.unwrap_or(u64::MAX));
-        let authorship =
-            Authorship { past, key_ids, period, phext, pattern, follows_moves, undoes_completely };
+        let is_checking = self.progress.state() == State::Checking;
+        let checked = if is_checking { past.usage.revision } else { self.progress.undo_at };
+        let returns_edits_until = self.op.returns_edited.then_some(checked);
+        let authorship = Authorship {
+            past,
+            key_ids,
+            period,
+            phext,
+            pattern,
+            follows_moves,
+            undoes_completely,
+            returns_edits_until,
+        };
         let found = authorship.of(at, &mut self.compared_bytes)?;
         self.obstacle = found.obstacle;
         Ok(found.undone.map_or(Break(Decision::Skip), |undo| Continue((undo, None))))
