@@ -13,7 +13,6 @@
 //! operation  = empty                               by its mark, while its scrolls are protected
 //! ```
 
-use bytes::Bytes;
 use prost::Message;
 
 use crate::db::read::meter::ROW_WORK;
@@ -132,11 +131,9 @@ impl KeptTexts<'_> {
         } else if is_newcomer {
             protection.below = std::mem::replace(&mut totals.last_newcomer, until);
         }
-        let is_whole = deletion.is_plain && operation > totals.broken_operation;
-        let keys = self.contents.keys;
-        if is_whole && !Protection::covers_operation(&*self.contents.rows, keys, operation)? {
-            let key = keys.large_version(OPERATION_RANK, operation);
-            self.contents.rows.put(key, Bytes::new(), self.contents.batch);
+        if deletion.is_plain && operation > totals.broken_operation {
+            let key = self.contents.keys.large_version(OPERATION_RANK, operation);
+            self.contents.rows.put_once(key, self.contents.batch);
         }
         self.put_protection(&protection)?;
         if is_newcomer && operation > 0 {

@@ -328,7 +328,7 @@ impl History {
         for change in &mut changes {
             change.store_text(&mut texts.contents)?;
         }
-        let (mut deleted_bytes, mut adopted) = (0, 0);
+        let (mut deleted_bytes, mut adopted, mut forgotten) = (0, 0, Vec::new());
         for mut change in changes.drain(..) {
             // A move writes its target before it deletes its source, whose bytes the target keeps.
             adopted = if change.adopted > 0 { change.adopted } else { adopted };
@@ -384,13 +384,15 @@ impl History {
             if let Some(number) = change.deletion {
                 DeletionRow { revision, stamp_ms, replaced, details, scroll }.encode(&mut self.row);
                 batch.put(keys::deletion(self.group, name, number), &self.row);
-                if let Some(oldest) = number.checked_sub(deletions_kept()) {
-                    batch.delete(keys::deletion(self.group, name, oldest));
-                }
+                forgotten.extend(number.checked_sub(deletions_kept()));
             }
             if change.account > 0 && revision > texts.totals.history_start {
                 texts.count_charge(&row, 1)?;
             }
+        }
+        // Between the new rows, each would make the write buffer search for its position.
+        for number in forgotten {
+            texts.contents.batch.delete(keys::deletion(self.group, name, number));
         }
         if let Some(protected) = &mut texts.contents.totals.protected {
             protected.reserve = budget.reserve();

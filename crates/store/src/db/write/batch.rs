@@ -79,12 +79,18 @@ impl Default for ApplyBatch {
 impl ApplyBatch {
     /// Counts an entry, and the bytes of memory that it holds until the batch is written.
     pub(crate) fn count_entry(&mut self, bytes: usize) {
-        if bytes >= SLOW_BYTES && self.rows.is_empty() {
-            // A batch that grows row by row copies its bytes about twice more.
-            self.rows = WriteBatch::with_capacity_bytes(RESERVED_LARGE_BYTES);
+        if bytes >= SLOW_BYTES {
+            self.expect_many_rows();
         }
         self.entries += 1;
         self.held_bytes += bytes;
+    }
+
+    /// Reserves memory, because a batch that grows row by row copies its bytes about twice more.
+    pub(crate) fn expect_many_rows(&mut self) {
+        if self.rows.is_empty() {
+            self.rows = WriteBatch::with_capacity_bytes(RESERVED_LARGE_BYTES);
+        }
     }
 
     /// Counts further bytes of memory that are held until the batch is written.

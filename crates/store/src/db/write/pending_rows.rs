@@ -66,6 +66,13 @@ impl PendingRows {
         self.changed.insert(key, Some(row));
     }
 
+    /// Puts an empty row, unless the batch has it. Repeating a put costs less than a lookup.
+    pub(crate) fn put_once(&mut self, key: Vec<u8>, batch: &mut ApplyBatch) {
+        if self.changed.get(&key).is_none_or(Option::is_none) {
+            self.put(key, Bytes::new(), batch);
+        }
+    }
+
     pub(crate) fn delete(&mut self, key: Vec<u8>, batch: &mut ApplyBatch) {
         batch.delete(&key);
         self.changed.insert(key, None);
