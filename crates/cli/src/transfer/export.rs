@@ -17,8 +17,8 @@ use indicatif::ProgressBar;
 use ranch_http_client::api::{Action, Entry, Metadata, Op, PhextClient, Transfers};
 use ranch_platform::plural::{counted, counted_as};
 use ranch_platform::text_file::UTF8_MARK;
-use ranch_proto::Coordinate;
 use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
+use ranch_proto::{Coordinate, Pattern};
 use serde_json::json;
 use tempfile::TempPath;
 use tokio::sync::mpsc;
@@ -164,6 +164,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         return Err(ExportError::Folder { path: args.file }.into());
     }
     let mut reader = ScrollReader::new(&scrolls);
+    reader.pattern = Scope::new(args.at.as_deref().unwrap_or_default(), true).pattern();
     if let Some(moment) = &args.as_of {
         reader.as_of = Some(scrolls.revision_at(moment).await?.to_string());
     }
@@ -436,6 +437,8 @@ impl Export {
 /// Reads the scrolls of a phext with their texts, in order.
 struct ScrollReader {
     scrolls: PhextClient,
+    /// The scrolls to list.
+    pattern: Pattern,
     /// The revision to read; `None` for the present.
     as_of: Option<String>,
     /// Scrolls of the current page that are still to be read.
@@ -457,8 +460,19 @@ impl ScrollReader {
     fn new(scrolls: &PhextClient) -> Self {
         let (listed, progress) = (VecDeque::new(), ProgressBar::hidden());
         let (as_of, after, last, folder, transfers) = (None, None, None, None, None);
-        let scrolls = scrolls.clone();
-        Self { scrolls, as_of, listed, after, ended: false, last, folder, transfers, progress }
+        let (scrolls, pattern) = (scrolls.clone(), Pattern::ALL);
+        Self {
+            scrolls,
+            pattern,
+            as_of,
+            listed,
+            after,
+            ended: false,
+            last,
+            folder,
+            transfers,
+            progress,
+        }
     }
 
     /// Passes all scrolls to `add`, in order. A task reads the next ones meanwhile.
@@ -489,7 +503,8 @@ impl ScrollReader {
     /// Whether no scroll follows.
     async fn is_empty(&mut self) -> Result<bool, CliError> {
         while self.listed.is_empty() && !self.ended {
-            let page = self.scrolls.entries(self.after.as_deref(), self.as_of.as_deref()).await?;
+            let (after, as_of) = (self.after.as_deref(), self.as_of.as_deref());
+            let page = self.scrolls.matching_entries(&self.pattern, after, as_of).await?;
             self.listed = page.results.into();
             self.ended = page.next.is_none();
             self.after = page.next;
@@ -598,8 +613,8 @@ impl ScrollReader {
                 Err(CliError::Client(error)) if error.is_gone() => {}
                 received => drop(received?),
             }
-            let now =
-                self.scrolls.entries(self.last.as_deref(), self.as_of.as_deref()).await?.results;
+            let (after, as_of) = (self.last.as_deref(), self.as_of.as_deref());
+            let now = self.scrolls.matching_entries(&self.pattern, after, as_of).await?.results;
             let now = now.into_iter().find(|found| found.coordinate == entry.coordinate);
             let Some(now) = now else { return Ok(None) };
             size = now.size;

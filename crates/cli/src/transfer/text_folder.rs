@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
+use ranch_proto::{Coordinate, Pattern};
 use ranch_sync::names::{is_document, normalized};
 use ranch_sync::own_data;
 use ranch_sync::walk::{Entry, walk};
@@ -59,6 +59,14 @@ impl Scope {
     /// Beginning of the paths of the scrolls, which ends with `/` unless it is empty.
     pub fn below(&self) -> &str {
         &self.below
+    }
+
+    /// A pattern that matches at least the folder's scrolls.
+    pub fn pattern(&self) -> Pattern {
+        let mark = if self.is_marked { PATH_MARK } else { "" };
+        let pattern = Pattern::parse(&format!("{mark}{}", self.below)).ok();
+        let has_paths = |it: &Pattern| self.coordinate("x").is_ok_and(|at| it.matches(&at));
+        pattern.filter(has_paths).unwrap_or(Pattern::ALL)
     }
 
     fn parse(&self, file: &str) -> Option<Coordinate> {
@@ -157,6 +165,22 @@ mod tests {
         let paths = ["a", "a/b", "a/b/c", "a b", "a-b/c", "a.md", "a0", "B", "ä/b"].map(Path::new);
         for (one, other) in paths.iter().flat_map(|one| paths.map(|other| (one, other))) {
             assert_eq!(sort_key(one).cmp(&sort_key(other)), one.cmp(&other), "{one:?}, {other:?}");
+        }
+    }
+
+    #[test]
+    fn the_pattern_matches_the_scrolls_of_the_folder_and_no_neighbours() {
+        let at = |text: &str| Coordinate::parse(text).unwrap();
+        for (below, inside) in [
+            ("notes", "notes/a/b.md"),
+            ("will", "will/notes.x.1/1.1.1"),
+            ("1.1.1", "1.1.1/1.1.1/1.1.2"),
+            ("./2026", "./2026/1"),
+            ("a*b/c d", "a*b/c d/e"),
+        ] {
+            let scope = Scope::new(below, true);
+            let matches = [inside, "other/a"].map(|it| scope.pattern().matches(&at(it)));
+            assert!(scope.file_of(&at(inside)).is_some() && matches == [true, false], "{below}");
         }
     }
 

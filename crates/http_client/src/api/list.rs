@@ -50,7 +50,18 @@ impl PhextClient {
         after: Option<&str>,
         as_of: Option<&str>,
     ) -> Result<EntryPage, ClientError> {
-        let call = self.call(Method::GET, "list", format!("listing {}", self.name()));
+        self.matching_entries(&Pattern::ALL, after, as_of).await
+    }
+
+    /// As [`PhextClient::entries`], for the scrolls that match a pattern.
+    pub async fn matching_entries(
+        &self,
+        pattern: &Pattern,
+        after: Option<&str>,
+        as_of: Option<&str>,
+    ) -> Result<EntryPage, ClientError> {
+        let path = if *pattern == Pattern::ALL { "list".into() } else { resource("list", pattern) };
+        let call = self.call(Method::GET, &path, format!("listing {}", self.name()));
         let call = call.with("limit", PAGE).with_some("after", after).with_some("at", as_of);
         self.http.ask_json(&call).await
     }
