@@ -31,10 +31,12 @@ impl Searcher<'_> {
     ) -> Result<T, ReadError> {
         let Some(page) = page else { return search(Among::All) };
         let id = self.ranking_id(&page);
-        let rank = |among: Among<'_>| Ok(take_ranking(&mut search(among)?));
-        let mut ranking = self.current_ranking(&id, rank)?;
-        let found = if let Some(results) = ranking.as_ref().and_then(|it| it.page(&page)) {
-            search(Among::Ranked(results))?
+        let rank = |among: Among<'_>| take_ranking(&mut search(among).ok()?);
+        let mut ranking = self.current_ranking(&id, rank);
+        let results = ranking.as_ref().and_then(|it| it.page(&page));
+        // After any error, search all texts. If the database is at fault, that search reports it.
+        let found = if let Some(Ok(found)) = results.map(|it| search(Among::Ranked(it))) {
+            found
         } else {
             drop(ranking);
             let mut found = search(Among::All)?;
@@ -61,14 +63,13 @@ impl Searcher<'_> {
     fn current_ranking(
         self,
         id: &RankingId,
-        rank: impl FnOnce(Among<'_>) -> Result<Option<Ranking>, ReadError>,
-    ) -> Result<Option<Ranking>, ReadError> {
-        let Some((ranking, usage)) = self.indexer.cache.rankings.take(id) else { return Ok(None) };
-        // If the database is at fault, the search of all texts reports it.
-        let changed = self.indexer.changed_since(&usage, self.indexer.search_changes_max());
-        let Ok(Some(changed)) = changed else { return Ok(None) };
+        rank: impl FnOnce(Among<'_>) -> Option<Ranking>,
+    ) -> Option<Ranking> {
+        let (ranking, usage) = self.indexer.cache.rankings.take(id)?;
+        let changed =
+            self.indexer.changed_since(&usage, self.indexer.search_changes_max()).ok()??;
         if changed.is_empty() {
-            return Ok(Some(ranking));
+            return Some(ranking);
         }
         let selected = changed.iter().filter(|it| self.selects(&it.key, it.revision));
         let written = selected.filter_map(|it| {
@@ -77,6 +78,6 @@ impl Searcher<'_> {
         let found =
             rank(Among::Changed(SelectedBatches(Some(Vec::from_iter(written).into_iter()))))?;
         let is_changed = |key: &[u8]| changed.binary_search_by(|it| it.key[..].cmp(key)).is_ok();
-        Ok(found.map(|found| ranking.updated(is_changed, found)))
+        Some(ranking.updated(is_changed, found))
     }
 }
