@@ -102,6 +102,10 @@ impl Spans {
     }
 
     fn of_range(op: &RangeOp) -> Self {
+        if let Some(listed) = &op.listed {
+            let ends = listed.moves.iter().flat_map(|it| [&it.source, &it.target]);
+            return Self::of_scrolls(ends.map(|at| (&*op.phext, &**at)));
+        }
         let is_transfer = matches!(op.kind(), range_op::Kind::Move | range_op::Kind::Copy);
         let rename = match Rename::from_wire(&op.from, &op.to) {
             // An erasure follows moves to any address.

@@ -5,6 +5,22 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// Scrolls that move together, each to its own address.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Moves {
+    /// Up to 1,000 moves. No address may occur twice.
+    pub moves: Vec<Move>,
+}
+
+/// The address of one scroll, and its new one. Neither stands for a folder.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Move {
+    pub from: String,
+    pub to: String,
+}
+
 /// What a move, copy, deletion, restore or erasure has done, or would do.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize, ToSchema)]
 pub struct RangeReport {

@@ -145,6 +145,8 @@ syntax::routes! {
         GET|HEAD Reads  watch::FOLLOW    => watch::respond(call, caller);
     "move"              [OTHER,        Strict,      Rejected,      Zero]
         POST     Writes ranges::MOVE     => ranges::transfer(call, caller, Transfer::Move);
+    "moves"             [OTHER,        Strict,      Rejected,      ByHandler]
+        POST     Writes ranges::MOVES    => ranges::moves(call, caller, body);
     "copy"              [OTHER,        Strict,      Rejected,      Zero]
         POST     Writes ranges::COPY     => ranges::transfer(call, caller, Transfer::Copy);
 

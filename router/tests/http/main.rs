@@ -40,6 +40,7 @@ mod mcp;
 mod mcp_listing;
 mod merges;
 mod metrics;
+mod moves;
 mod new_lines;
 mod oauth;
 mod old_cluster;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::Method;
 use parking_lot::Mutex;
 use ranch_api::operations::{Operation, Operations};
-use ranch_api::ranges::{Differences, RangeReport};
+use ranch_api::ranges::{Differences, Moves, RangeReport};
 
 use super::{PhextClient, resource};
 use crate::timing::Moment;
@@ -44,18 +44,29 @@ impl RangeCall {
         *self.last_asked.lock() = self.call.changes.then_some(now);
         Ok(report)
     }
+
+    async fn finish(&self) -> Result<RangeReport, ClientError> {
+        loop {
+            let report = self.report().await?;
+            if report.done {
+                return Ok(report);
+            }
+        }
+    }
 }
 
 impl PhextClient {
     /// Runs an operation to its end.
     pub async fn run_range(&self, request: RangeRequest<'_>) -> Result<RangeReport, ClientError> {
-        let call = self.range_call(request);
-        loop {
-            let report = call.report().await?;
-            if report.done {
-                return Ok(report);
-            }
-        }
+        self.range_call(request).finish().await
+    }
+
+    /// Moves single scrolls, all or none.
+    pub async fn move_each(&self, moves: &Moves) -> Result<RangeReport, ClientError> {
+        let (method, endpoint, pairs) = (Method::POST, "moves", Vec::new());
+        let request = RangeRequest { method, endpoint, argument: None, pairs, verb: "moving" };
+        let range = self.range_call(request);
+        RangeCall { call: range.call.with_json(moves), ..range }.finish().await
     }
 
     #[must_use]

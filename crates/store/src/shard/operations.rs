@@ -202,8 +202,9 @@ pub(super) fn first_row(
 ) -> Option<RangeProgress> {
     let (op, Idempotency { key, content }) =
         command.range.as_deref().zip(command.idempotency.clone())?;
-    // A move with links takes a single job, so no later command needs the edits.
-    let op = RangeOp { links: op.links.as_ref().map(|_| LinkEdits::default()), ..op.clone() };
+    // A move with links or with a list takes a single job, so no later command needs them.
+    let links = op.links.as_ref().map(|_| LinkEdits::default());
+    let op = RangeOp { links, listed: op.listed.as_ref().map(|_| <_>::default()), ..op.clone() };
     let (key_id, ancestors) = (command.key_id.clone(), command.ancestors.clone());
     let operation = Operation { id: key, content, op: Some(op), key_id, started_ms, ancestors };
     let operation = Some(Box::new(operation));

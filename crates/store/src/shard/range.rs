@@ -305,7 +305,7 @@ fn check(command: &Command, op: &RangeOp) -> Option<([u8; 16], [u8; 16])> {
         Kind::EraseHistory => is_storable_phext(&op.phext) && !op.dry_run,
         Kind::Unspecified => false,
     };
-    let may_edit = op.links.is_none()
+    let may_edit = (op.links.is_none() && op.listed.is_none())
         || (command.begins_job && op.kind() == Kind::Move && op.phext == op.to_phext);
     let has_limit = (op.limit > 0 || op.dry_run) && op.limit <= ATOMIC_SCROLLS_MAX;
     let is_valid = has_phexts && may_edit && has_limit;

@@ -6,17 +6,20 @@
 //! While a conflicting operation runs, the shard stores nothing, and the command is sent again. So
 //! a waiting operation never begins after its client has left.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use prost::Message as _;
-use ranch_api::ranges::RangeReport;
+use ranch_api::ranges::{Move, RangeReport};
 use ranch_proto::pattern::as_given;
 use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::{Rename, RenameError};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, Idempotency, OpStatus, RangeOp, RangeProgress};
+use ranch_proto::schema::{
+    Command, Idempotency, ListedMoves, OpStatus, RangeOp, RangeProgress, listed_moves,
+};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
@@ -30,6 +33,8 @@ use crate::core::scrolls::links::{self, LinkPlanner};
 use crate::core::scrolls::source::Source;
 use crate::core::scrolls::{self, authors, exclusions, history, operations, past, range_report};
 
+/// Maximum moves in one list.
+const LISTED_MAX: usize = 1_000;
 /// Time after which a request that asks for progress is answered.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without progress after which a request stops waiting for its operation.
@@ -79,6 +84,27 @@ impl Operation {
         }
         let kind = if transfer == Transfer::Move { Kind::Move } else { Kind::Copy };
         Ok(Self::new(kind, phext, from).with(|op| RangeOp { to_phext, to, overwrite, ..op }))
+    }
+
+    /// A move of single scrolls within a phext.
+    pub fn moves(phext: String, moves: &[Move]) -> Result<Self, ApiError> {
+        let mut addresses = HashSet::new();
+        let mut key = |address: &str| {
+            let key = bytes::Bytes::from(Coordinate::parse(address)?.to_key());
+            let detail = || format!("{address} occurs twice; use a request for each of its moves");
+            let is_new = addresses.insert(key.clone());
+            if is_new { Ok(key) } else { Err(ApiError::BadJson { detail: detail() }) }
+        };
+        if !(1..=LISTED_MAX).contains(&moves.len()) {
+            return Err(ApiError::BadParameter { field: "moves", expected: "1 to 1000 moves" });
+        }
+        let parse =
+            |it: &Move| Ok(listed_moves::Move { source: key(&it.from)?, target: key(&it.to)? });
+        let moves = moves.iter().map(parse).collect::<Result<_, ApiError>>()?;
+        let whole = Rename::parse("/", "/").map_err(|_| ForwardError::Invalid)?;
+        let ((from, to), to_phext) = (whole.to_wire(), phext.clone());
+        let listed = Some(ListedMoves { moves });
+        Ok(Self::new(Kind::Move, phext, from).with(|op| RangeOp { to_phext, to, listed, ..op }))
     }
 
     pub fn delete(phext: String, pattern: &str) -> Result<Self, ApiError> {
@@ -193,6 +219,11 @@ impl Operation {
         if self.op.recursive && !call.app.directory().read().allows(Feature::RecursiveErasure) {
             let reason = "a recursive erasure needs cluster version 10; nothing was erased. \
                           Upgrade all nodes first, or erase each scroll";
+            return Err(ApiError::NotNow { reason: reason.to_owned() });
+        }
+        if self.op.listed.is_some() && !call.app.directory().read().allows(Feature::ListedMoves) {
+            let reason = "a list of moves needs cluster version 10; nothing was moved. Upgrade \
+                          all nodes first, or move each scroll";
             return Err(ApiError::NotNow { reason: reason.to_owned() });
         }
         let is_erasure = self.op.kind() == Kind::EraseHistory;
@@ -375,7 +406,8 @@ impl Operation {
     }
 
     async fn check_exclusions(&self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
-        if matches!(self.op.kind(), Kind::Move | Kind::Copy) {
+        // A list names each scroll, and its user may move an excluded one.
+        if matches!(self.op.kind(), Kind::Move | Kind::Copy) && self.op.listed.is_none() {
             Box::pin(exclusions::check_transfer(call, caller, &self.op)).await?;
         }
         Ok(())

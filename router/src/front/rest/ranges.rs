@@ -1,9 +1,10 @@
-//! Endpoints that change many scrolls: `move`, `copy`, the recursive forms of `delete` and
-//! `restore`, and the erasure of a history. Each makes an [`Operation`].
+//! Endpoints that change many scrolls: `move`, `moves`, `copy`, the recursive forms of `delete`
+//! and `restore`, and the erasure of a history. Each makes an [`Operation`].
 
 use http::StatusCode;
 use http::header::HeaderValue;
-use ranch_api::ranges::RangeReport;
+use ranch_api::batch::BATCH_BYTES;
+use ranch_api::ranges::{Moves, RangeReport};
 use ranch_proto::phext::PhextName;
 
 use crate::core::auth::Caller;
@@ -11,11 +12,16 @@ use crate::core::describe::{
     AT, Description, FLAG, IDEMPOTENCY_KEY, P, Parameter, Reply, STRING, json, query,
 };
 use crate::core::error::ApiError;
+use crate::core::request::body::{self, BodyLimit};
 use crate::core::request::call::Call;
 use crate::core::request::params::{Query, path_argument};
 use crate::core::scrolls::steps::{Operation, Transfer};
 use crate::core::scrolls::{self, REVISION, past, preconditions};
+use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+
+/// A list of moves fits into one log entry. Short addresses take several times their bytes.
+const MOVES_LIMIT: BodyLimit = BodyLimit { bytes: BATCH_BYTES as u64, memory: |bytes| 16 * bytes };
 
 /// `move` and `copy`.
 pub async fn transfer(
@@ -41,6 +47,18 @@ pub async fn transfer(
     let overwrite = call.query.flag("overwrite")?;
     let operation = Operation::transfer(transfer, (phext, from), (to_phext, to), overwrite)?;
     respond(call, caller, operation.update_links(call.query.flag("update_links")?)?).await
+}
+
+/// `moves`.
+pub async fn moves(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Response, ApiError> {
+    let phext = scrolls::phext(call.query)?;
+    let parse = move |body: bytes::Bytes| match serde_json::from_slice(&body) {
+        Ok(Moves { moves }) => Operation::moves(phext, &moves),
+        Err(error) => Err(ApiError::BadJson { detail: error.to_string() }),
+    };
+    let body = body::read(call, Some(caller), body, MOVES_LIMIT).await?;
+    let (operation, _share) = body.parse(call, parse).await?;
+    respond(call, caller, operation?).await
 }
 
 /// `delete/{pattern}?recursive=true`.
@@ -149,6 +167,13 @@ pub const MOVE: Description = Description::new(
     &[P, FROM, TO, TO_P, OVERWRITE, UPDATE_LINKS, DRY_RUN, PROGRESS, IDEMPOTENCY_KEY],
     REPORT,
 );
+
+pub const MOVES: Description = Description::new(
+    "Move single scrolls, all or none",
+    &[P, DRY_RUN, PROGRESS, IDEMPOTENCY_KEY],
+    REPORT,
+)
+.with_json::<Moves>();
 
 pub const COPY: Description = Description::new(
     "Copy scrolls",

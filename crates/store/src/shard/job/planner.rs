@@ -196,7 +196,7 @@ fn open(
 fn withdrawal(command: &Command) -> StepPlan {
     let mut command = command.clone();
     if let Some(op) = &mut command.range {
-        (op.dry_run, op.links) = (true, None);
+        (op.dry_run, op.links, op.listed) = (true, None, None);
     }
     let range_end = Some(RangeProgress::default());
     StepPlan { command: Some(command), range_end, ..StepPlan::default() }

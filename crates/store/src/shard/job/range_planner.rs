@@ -34,7 +34,7 @@ use crate::shard::range::progress::{self, Step};
 use crate::shard::range::{edits, rename};
 
 pub(super) struct RangePlanner {
-    /// The command without its links, and the operation with them.
+    /// The command without its links and its list, and the operation with them.
     command: Command,
     op: RangeOp,
     phases: Phases,
@@ -66,7 +66,7 @@ impl RangePlanner {
         let given = command.range.as_mut().ok_or(MALFORMED)?;
         let revision = UsageRow::decode(&job.usage)?.revision;
         let (op, position) = progress::begin(given, cursor.stored.clone(), revision);
-        given.links = None;
+        (given.links, given.listed) = (None, None);
         if cursor.result.is_none() {
             cursor.position = Some(position);
         }

@@ -1,6 +1,8 @@
 //! Decides which scrolls a step writes and deletes. Planning reads no more than its limit allows,
 //! and changes nothing.
 
+mod listed;
+
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
@@ -207,6 +209,9 @@ impl<'a> Planner<'a> {
             && undo_accounts::is_full(past.view, past.group, self.command, &past.usage)?
         {
             return Ok(Err((State::UndoFull, None)));
+        }
+        if let Some(listed) = &op.listed {
+            return self.add_listed(&listed.moves, plan);
         }
         if is_restore && !past.covers(progress.at)? {
             let moment = op.at_ms.map_or(At::Revision(progress.at), At::TimeMs);

@@ -73,6 +73,7 @@ const ROUTES_NOT_GENERATED: &[(&str, &[&str])] = &[
     ),
     ("changes no tenant but through the tenants file: `router/tests/http`", &["POST reload"]),
     ("concerns another client's request: `sim` and `router/tests/http`", &["* operations*"]),
+    ("applies like `move`: `router/tests/http/moves.rs`", &["POST moves"]),
     ("needs all forms of links: `router/tests/http/links.rs`", &["GET backlinks"]),
     ("manages the keys of administrators: `tests/api`", &["* admin/keys*"]),
     ("changes no tenant: `router/tests/http`", &["* admin/secrets*", "* admin/notifications*"]),
