@@ -43,7 +43,7 @@ use ranch_http_client::api::{Attributes, Source};
 use crate::contents::{Checksum, HELD_BYTES};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
-use crate::local::{Failure, FileWrite, Local, Pieces, RuleSource, Scan, Stat};
+use crate::local::{Failure, FileWrite, KnownFolders, Local, Pieces, RuleSource, Scan, Stat};
 use crate::names::{IGNORE_FILE, LOCK_FILE, Naming, STATE_FILE, STATE_FOLDER};
 use crate::report::Problem;
 use crate::selection::Selection;
@@ -51,6 +51,7 @@ use crate::trees::Digest;
 use bases::Bases;
 use dir::Dir;
 use repository::GitSettings;
+pub use stamp::settled_stamp;
 pub(crate) use stamp::stat;
 use writers::Writers;
 
@@ -323,12 +324,17 @@ impl Local for Disk {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    fn scan(&mut self, selection: &Selection, ignore: &Ignore) -> Result<Scan, SyncError> {
+    fn scan(
+        &mut self,
+        selection: &Selection,
+        ignore: &Ignore,
+        known: &KnownFolders,
+    ) -> Result<Scan, SyncError> {
         if self.lock.is_some() {
             self.settle().map_err(self.error("put back a file from", swap::SWAP_FOLDER))?;
         }
         self.writer_checks = Duration::ZERO;
-        let scan = self.list(selection, ignore);
+        let scan = self.list(selection, ignore, known);
         self.check_marker()?;
         scan.map_err(SyncError::file("read", &self.path))
     }

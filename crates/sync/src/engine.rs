@@ -469,12 +469,12 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 }
 
-/// Whether two moves are carried out together: those of files, or those of one folder of scrolls.
+/// Whether two moves are carried out together: those of files, of single scrolls, or of one folder.
 fn is_group(one: &Action, other: &Action) -> bool {
     match (one, other) {
         (Action::MoveLocal { .. }, Action::MoveLocal { .. }) => true,
         (Action::MoveRemote { folders: one, .. }, Action::MoveRemote { folders: other, .. }) => {
-            one.is_some() && one == other
+            one == other
         }
         _ => false,
     }

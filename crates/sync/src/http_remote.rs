@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use http::{Method, StatusCode};
 use ranch_api::changes::{self, ChangeCause, ChangeOp};
 use ranch_api::history::{self, History, VersionOp};
+use ranch_api::ranges::{Move, Moves};
 use ranch_http_client::api::{
     self, Action, Attributes, Contents, Download, Metadata, Op, PhextClient, Precondition,
     RangeRequest, SMALL_BYTES, TransferError, Transfers, Upload,
@@ -334,6 +335,12 @@ impl Remote for HttpRemote {
             Err(error) if error.is_conflict() => Ok(Err(Failure::Changed)),
             moved => separate(moved),
         }
+    }
+
+    async fn rename_each(&mut self, moves: &[(&str, &str)]) -> Result<bool, ClientError> {
+        let moves =
+            moves.iter().map(|(from, to)| Move { from: self.address(from), to: self.address(to) });
+        Ok(separate(self.client.move_each(&Moves { moves: moves.collect() }).await)?.is_ok())
     }
 
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {

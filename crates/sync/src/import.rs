@@ -9,7 +9,6 @@ use ranch_api::secrets::Secrets;
 
 use crate::disk::{self, Disk};
 use crate::error::SyncError;
-use crate::local::Local as _;
 use crate::names::{self, IGNORE_FILE};
 use crate::patterns::exception_for;
 use crate::privacy::{Facts, Privacy, Reason};
@@ -69,7 +68,7 @@ impl ImportRules {
         let mut protection = Protection::new(&mut disk, memory, false).map_err(name_folder)?;
         if protection.privacy.memory.count() > 0 {
             // Recognizes the files that have moved since the last sync.
-            let mut scan = disk.scan(&Selection::ALL, &protection.privacy.ignore)?;
+            let mut scan = protection.scan(&mut disk, &trees, &Selection::ALL)?;
             protection.leave_out(&disk, &trees, &Selection::ALL, &mut scan);
         }
         protection.privacy.git.load(&disk, &way);

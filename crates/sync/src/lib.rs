@@ -49,7 +49,7 @@ mod watch;
 
 pub use contents::{Checksum, Contents};
 pub use damage::Damage;
-pub use disk::{Disk, FolderKind};
+pub use disk::{Disk, FolderKind, settled_stamp};
 pub use engine::{Deletions, Engine, Options};
 pub use error::{Asked, Overwrites, SyncError};
 pub use http_remote::HttpRemote;

@@ -1,6 +1,6 @@
 //! The engine's interface to a folder. [`crate::Disk`] implements it, and so do the seeded tests.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fs::{File, Metadata};
 use std::io;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use crate::contents::{Checksum, Contents};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
 use crate::names::{GITIGNORE_FILE, Naming, file_name};
+pub use crate::privacy::known_folders::{KnownFolder, KnownFolders};
 use crate::report::Problem;
 use crate::selection::Selection;
 use crate::trees::Digest;
@@ -39,11 +40,15 @@ pub type Pieces = Box<dyn Iterator<Item = Result<Bytes, Failure>>>;
 
 #[derive(Debug, Default)]
 pub struct Scan {
-    /// Includes ignored files, so that a sync can remember them. It lacks temporary files, and some
-    /// files of a very large ignored folder.
+    /// Includes ignored files, so that a sync can remember them. It lacks temporary files, some
+    /// files of a very large ignored folder, and the packed files of `unchanged` folders.
     pub files: Vec<(String, Stat)>,
     /// Entries that cannot be synced. Nothing is known about them, or about anything below them.
     pub skipped: Vec<(String, Problem)>,
+    /// The known folders that the scan has not listed.
+    pub unchanged: HashSet<String>,
+    /// The listed folders that a later scan can recognize, with the names of their subfolders.
+    pub listed: HashMap<String, KnownFolder>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,7 +64,7 @@ pub struct FileWrite<'a> {
 }
 
 /// A file with ignore rules.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RuleSource {
     /// Its path, for messages.
     pub name: String,
@@ -153,8 +158,20 @@ pub trait Local {
     /// The last name in the folder's own path.
     fn name(&self) -> String;
 
-    /// Lists the selected files, without reading them.
-    fn scan(&mut self, selection: &Selection, ignore: &Ignore) -> Result<Scan, SyncError>;
+    /// Lists the selected files, without reading them. In a known folder that is unchanged and not
+    /// [reported](Selection::reports), it examines only the [names](KnownFolder::names).
+    fn scan(
+        &mut self,
+        selection: &Selection,
+        ignore: &Ignore,
+        known: &KnownFolders,
+    ) -> Result<Scan, SyncError>;
+
+    /// A left-out folder with notes or private files is not packed if it has at most this number of
+    /// files. People edit such files in place, which changes no folder.
+    fn small_folder_files(&self) -> usize {
+        256
+    }
 
     /// Begins to read a file. A text that can be merged is one piece.
     fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure>;

@@ -50,6 +50,12 @@ pub(crate) fn marker_named(name: &str) -> Option<&'static Marker> {
     Marker::all().iter().find(|marker| marker.file.eq_ignore_ascii_case(name))
 }
 
+/// Whether a file of this name has a part in [`kind_of`] its folder.
+pub(crate) fn is_sign(name: &str) -> bool {
+    let mut names = Marker::all().iter().flat_map(|it| it.parent_file.iter().chain([&it.file]));
+    names.any(|it| it.eq_ignore_ascii_case(name))
+}
+
 fn is_marked(folder: &Path, marker: &Marker) -> bool {
     let (path, mut contents) = (folder.join(&marker.file), Vec::new());
     // Opening a named pipe would wait for a writer.

@@ -7,10 +7,12 @@
 //! See docs/decisions/083-privacy.md.
 
 pub(crate) mod git;
+pub(crate) mod known_folders;
 pub(crate) mod memory;
 pub(crate) mod rule_file;
 pub(crate) mod typos;
 
+use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use crate::ignore::Ignore;
@@ -168,11 +170,10 @@ impl Privacy {
     fn remember_rules(&mut self, local: &impl Local) {
         let mut present = rule_file::exclusions(self.ignore.text().as_bytes());
         present.extend_from_slice(&self.inner_rules);
-        for rule in present.iter().cloned().chain(local.shelved_rules()) {
-            if !self.memory.rules.contains(&rule) {
-                self.memory.rules.push(rule);
-            }
-        }
+        let mut known: HashSet<_> = self.memory.rules.iter().cloned().collect();
+        let rules = present.iter().cloned().chain(local.shelved_rules());
+        self.memory.rules.extend(rules.filter(|rule| known.insert(rule.clone())));
+        let present: HashSet<_> = present.into_iter().collect();
         let mut lost = self.memory.rules.clone();
         lost.retain(|rule| !present.contains(rule));
         let source = RuleSource::gitignore("", Some(lost.join("\n").into_bytes()));

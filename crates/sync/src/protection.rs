@@ -5,6 +5,7 @@
 //! consent.
 
 mod notices;
+mod packing;
 mod recognition;
 
 use std::collections::BTreeMap;
@@ -27,7 +28,8 @@ use crate::{names, own_data, programs};
 /// The rules for what may cross, and the files that they have caught.
 pub struct Protection {
     pub privacy: Privacy,
-    /// The files of the folder that are left out, apart from those that an ignore file lists.
+    /// The files of the folder that are left out, apart from those that an ignore file lists. One
+    /// example stands for the packed files of each left-out folder.
     left_out: BTreeMap<String, Verdict>,
     /// The files of the local tree that contain a secret.
     pub secrets: BTreeMap<String, Problem>,
@@ -89,16 +91,30 @@ impl Protection {
         let (privacy, before) = (&mut self.privacy, self.left_out.len());
         self.left_out.retain(|path, _| !scanned.contains(path));
         privacy.memory.has_foreign_catch_all &= privacy.git.has_catch_all();
+        privacy.memory.unpack(|it, _| scanned.touches(it) && !scan.unchanged.contains(it));
         privacy.memory.note_missing(scanned, &scan.files, local.now().as_secs());
+        let new = scan.files.iter().filter(|(path, stat)| stat.id != trees.get(path).file_id);
+        privacy.memory.unpack_files(new.map(|(_, stat)| stat.id));
         for path in scan.files.iter().map(|it| &it.0).chain(scan.skipped.iter().map(|it| &it.0)) {
             privacy.git.note_file(local, path);
         }
         privacy.remember_inner_rules(local);
-        let mut verdicts = recognition::decide_all(privacy, local, trees, &scan.files).into_iter();
-        scan.files.retain(|(path, stat)| {
-            let Some(verdict) = verdicts.next().flatten() else {
+        let mut verdicts = recognition::decide_all(privacy, local, trees, &scan.files);
+        let is_new_typo = |((path, _), verdict): (&(String, Stat), &Option<Verdict>)| {
+            verdict.as_ref().is_some_and(|it| matches!(it.reason, Reason::Mistyped { .. }))
+                && privacy.memory.kind_at(path).is_none()
+        };
+        if !scan.unchanged.is_empty() && scan.files.iter().zip(&verdicts).any(is_new_typo) {
+            // A packed file may show that the rule is correct.
+            for (folder, pack) in privacy.memory.folders.iter() {
+                pack.marks().keys().for_each(|it| privacy.git.note_path(&format!("{folder}/{it}")));
+            }
+            verdicts = recognition::decide_all(privacy, local, trees, &scan.files);
+        }
+        for ((path, stat), verdict) in scan.files.iter().zip(&verdicts) {
+            let Some(verdict) = verdict else {
                 privacy.memory.release(path, stat.id);
-                return true;
+                continue;
             };
             if let Some(kind) = verdict.kind {
                 privacy.memory.mark(local, path, kind, stat);
@@ -106,24 +122,31 @@ impl Protection {
                     privacy.memory.mark_folder(folder, kind);
                 }
             }
-            let is_compared = verdict.kind.is_none() && !verdict.is_private;
             if !verdict.is_by_ignore_file() {
-                self.left_out.insert(path.clone(), verdict);
+                self.left_out.insert(path.clone(), verdict.clone());
             }
-            is_compared
-        });
+        }
         // Links and invalid names in an ignored folder are not worth a notice.
         scan.skipped.retain(|(path, _)| {
             !trees.get(path).is_empty()
                 || trees.below(path).next().is_some()
                 || privacy.decide(path, Facts::default()).is_none()
         });
+        if scanned.contains("") {
+            self.pack(local, trees, scan, &verdicts);
+        }
+        let is_compared = |it: Verdict| it.kind.is_none() && !it.is_private;
+        let mut verdicts = verdicts.into_iter();
+        scan.files.retain(|_| verdicts.next().flatten().is_none_or(is_compared));
         self.left_out.len() != before
     }
 
     /// Whether a file that is left out has moved to this path since the scan.
     pub fn has_moved_in(&self, path: &str, file: &Stat, row: &Row) -> bool {
-        file.id != row.file_id && self.privacy.memory.has_file(file.id) && !self.keeps_file(path)
+        let memory = &self.privacy.memory;
+        file.id != row.file_id
+            && (memory.has_file(file.id) || memory.folders.holder_of(file.id).is_some())
+            && !self.keeps_file(path)
     }
 
     /// Whether a path has a file that is left out.

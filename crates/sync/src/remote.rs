@@ -214,6 +214,9 @@ pub trait Remote {
     /// files of other computers follow a folder.
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError>;
 
+    /// Moves single scrolls, all or none. Returns false if it moves none, for whatever reason.
+    async fn rename_each(&mut self, moves: &[(&str, &str)]) -> Result<bool, ClientError>;
+
     /// Whether the move of a folder would end its exclusion from the search by meaning.
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError>;
 

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use bytes::Bytes;
 use prost::Message;
 use ranch_api::secrets::RULES_JSON;
 use ranch_proto::phext::DEFAULT_PHEXT;
@@ -212,7 +213,7 @@ impl State {
             return Ok(Self::recover(&*local));
         }
         let mut state = Self::default();
-        state.replay_journal(&journal)?;
+        state.replay_journal(&journal.into())?;
         state.stored_head = state.head.clone();
         Ok(state)
     }
@@ -222,13 +223,14 @@ impl State {
     pub fn recover(local: &impl Local) -> Self {
         let mut spare = Self::default();
         // If the copy is damaged too, its first commits still keep files out.
-        let _ = spare.replay_journal(&local.read_spare_state());
+        let _ = spare.replay_journal(&local.read_spare_state().into());
         let Self { mut trees, memory, .. } = spare;
         trees.update_all(|_, row| (row.remote, row.synced) = (None, None));
         Self { trees, memory, ..Self::default() }
     }
 
-    fn replay_journal(&mut self, mut rest: &[u8]) -> Result<(), SyncError> {
+    fn replay_journal(&mut self, journal: &Bytes) -> Result<(), SyncError> {
+        let mut rest = &journal[..];
         while !rest.is_empty() {
             let (commit, after) = split_commit(rest);
             let Some(commit) = commit else {
@@ -239,20 +241,20 @@ impl State {
                 self.stored_entries = None;
                 break;
             };
-            self.replay(commit)?;
+            self.replay(journal.slice_ref(commit))?;
             rest = after;
         }
         Ok(())
     }
 
-    fn replay(&mut self, commit: &[u8]) -> Result<(), SyncError> {
+    fn replay(&mut self, commit: Bytes) -> Result<(), SyncError> {
         let commit = Commit::decode(commit).ok().filter(|commit| commit.format == FORMAT);
         let Commit { head, entries, earlier, memory, folder_ids, .. } =
             commit.ok_or(SyncError::NewerState)?;
         self.folder_ids.extend(folder_ids);
         let mut count = self.stored_entries.unwrap_or(0) + entries.len() + 1;
         if let Some(changes) = memory {
-            count += changes.marks.len();
+            count += changes.count();
             self.memory.replay(changes);
         }
         let rows = entries.into_iter().map(|entry| (entry.path, entry.row));
@@ -327,10 +329,8 @@ impl State {
         }
         let (rows, changes) = (self.trees.iter().len() + memory.count(), memory.changes(false));
         // If this write fails, it may leave a part of a commit, so the next one must not append.
-        let entries = self
-            .stored_entries
-            .take()
-            .map(|stored| stored + unsaved.len() + changes.marks.len() + 1);
+        let entries =
+            self.stored_entries.take().map(|stored| stored + unsaved.len() + changes.count() + 1);
         let entries = entries.filter(|entries| *entries <= 2 * rows + SPARE_ENTRIES);
         let commit = if entries.is_some() {
             let edited = unsaved.iter().map(|path| (path.as_str(), self.trees.get(path)));

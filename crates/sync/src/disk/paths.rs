@@ -62,6 +62,10 @@ impl Disk {
     /// case.
     fn correct_case(&self, parent: &Dir, folder: &str) -> io::Result<()> {
         let wanted = names::file_name(folder);
+        // Listing the parent for each of its new folders would take quadratic time.
+        if wanted.is_ascii() && !parent.has(wanted) {
+            return Ok(());
+        }
         for entry in self.list_parent(folder)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             let found = names::normalized(&name);

@@ -96,7 +96,11 @@ fn own_lines(folder: &Path) -> Option<String> {
 
 /// The rules without `!` that git has set aside, in a stash or on another local branch.
 pub fn shelved_rules(folder: &Path) -> Vec<String> {
-    let stashes = git(folder, &["rev-list", "--walk-reflogs", "refs/stash"]).unwrap_or_default();
+    // Starting git takes as long as scanning a thousand files.
+    let has = |name| top_of(folder).is_some_and(|top| common_dir(top).join(name).exists());
+    let list = || git(folder, &["rev-list", "--walk-reflogs", "refs/stash"]);
+    let stashes =
+        (has("logs/refs/stash") || has("reftable")).then(list).flatten().unwrap_or_default();
     let commits: Vec<_> = stashes.lines().chain(["--branches", "--not", "HEAD"]).collect();
     exclusions(added_lines(folder, &commits).unwrap_or_default().as_bytes())
 }

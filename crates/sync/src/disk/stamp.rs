@@ -16,6 +16,20 @@ use crate::local::{Stat, is_owner_only};
 
 /// The longest step of any file system's clock.
 const STEP_MAX: Duration = Duration::from_secs(2);
+/// The longest step of a clock that has fractions of seconds, with a margin.
+const SHORT_STEP_MAX: Duration = Duration::from_millis(50);
+
+/// A file's [stamp](Stat::stamp), if every edit from now on changes it. Unlike a sync, this cannot
+/// ask the disk for its clock. Without Unix's time of the last change, no stamp is proof enough.
+#[must_use]
+pub fn settled_stamp(file: &Metadata) -> Option<u64> {
+    let is_past = |time: SystemTime| {
+        let has_fraction = time.duration_since(UNIX_EPOCH).is_ok_and(|it| it.subsec_nanos() > 0);
+        time.elapsed().is_ok_and(|age| age > if has_fraction { SHORT_STEP_MAX } else { STEP_MAX })
+    };
+    let is_settled = cfg!(unix) && is_past(changed(file)) && is_past(file.modified().ok()?);
+    is_settled.then(|| stat(file, false).stamp)
+}
 
 pub(crate) fn stat(file: &Metadata, has_executable_bit: bool) -> Stat {
     let nanos = |time: SystemTime| match time.duration_since(UNIX_EPOCH) {

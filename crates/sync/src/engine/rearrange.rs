@@ -5,11 +5,15 @@ use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::{Failure, Local};
 use crate::names;
+use crate::plan::folders::remote_moves;
 use crate::plan::{Action, Origin};
 use crate::remote::{Attributes, FolderMove, Remote, ScrollWrite};
 use crate::report::{Event, Side};
 use crate::state::Intent;
 use crate::trees::{LocalFile, Row, Synced};
+
+/// Bytes that a move takes in a request besides its paths.
+const MOVE_JSON_BYTES: u64 = 32;
 
 impl<L: Local, R: Remote> Engine<L, R> {
     pub(super) fn forget(&mut self, path: &str) {
@@ -179,48 +183,57 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(())
     }
 
-    /// Moves a renamed folder as a whole, unless it still has other scrolls: locks, ignored ones,
-    /// or those that an earlier step has failed to remove or has moved in.
+    /// Moves each renamed folder as a whole, unless it still has other scrolls: locks, ignored
+    /// ones, or those that an earlier step has failed to remove or has moved in.
     pub(super) async fn move_remote(
         &mut self,
         folders: Option<&FolderMove>,
         steps: &[(Action, String)],
     ) -> Result<(), SyncError> {
+        let moves = remote_moves(steps);
         let has_scroll =
             |row: &Row| row.remote.is_some() || row.synced.is_some_and(|it| it.revision == 0);
         let scrolls = |from| self.state.trees.below(from).filter(|it| has_scroll(it.1)).count();
-        if folders.is_some_and(|it| scrolls(&it.from) == steps.len()) {
-            return self.request_move(folders, steps).await;
+        if folders.is_some_and(|it| scrolls(&it.from) == moves.len()) {
+            return self.request_move(folders, &moves).await.map(drop);
         }
-        for step in steps.chunks(1) {
-            self.request_move(None, step).await?;
+        let prefix_bytes = self.options.location.prefix.len();
+        let size = |it: &(&str, &str)| (2 * prefix_bytes + it.0.len() + it.1.len()) as u64;
+        for batch in batches(&moves, |it| size(it) + MOVE_JSON_BYTES) {
+            // Single requests show which moves are refused, and work with a ranch of 0.8.0.
+            if !self.request_move(None, batch).await? {
+                for one in batch.chunks(1) {
+                    self.request_move(None, one).await?;
+                }
+            }
         }
         Ok(())
     }
 
-    /// Moves one scroll, or all scrolls of a folder. A move has no condition: it takes along what
-    /// others have written meanwhile, and the next round downloads that.
+    /// Moves single scrolls, or all scrolls of a folder. A move has no condition: it takes along
+    /// what others have written meanwhile, and the next round downloads that. Returns false if the
+    /// ranch has refused a list of several moves.
     async fn request_move(
         &mut self,
         folders: Option<&FolderMove>,
-        steps: &[(Action, String)],
-    ) -> Result<(), SyncError> {
-        let moves = steps.iter().filter_map(|(action, to)| Some((action.source()?, to.as_str())));
-        let intent = |(from, to): (&str, &str)| Intent {
+        moves: &[(&str, &str)],
+    ) -> Result<bool, SyncError> {
+        let intent = |&(from, to): &(&str, &str)| Intent {
             moved_from: Some(from.to_owned()),
             ..Intent::new(to)
         };
-        self.begin_intents(moves.clone().map(intent).collect())?;
-        let result = match (folders, moves.clone().next()) {
-            _ if self.options.dry_run => Ok(()),
+        self.begin_intents(moves.iter().map(intent).collect())?;
+        let result = match (folders, moves) {
+            _ if self.options.dry_run => Some(Ok(())),
             (Some(FolderMove { from, to }), _) => {
-                self.remote.rename(&format!("{from}/"), &format!("{to}/")).await?
+                Some(self.remote.rename(&format!("{from}/"), &format!("{to}/")).await?)
             }
-            (None, Some((from, to))) => self.remote.rename(from, to).await?,
-            (None, None) => Ok(()),
+            (None, [(from, to)]) => Some(self.remote.rename(from, to).await?),
+            (None, _) => self.remote.rename_each(moves).await?.then_some(Ok(())),
         };
         self.end_intents();
-        for (from, to) in moves {
+        let Some(result) = result else { return Ok(false) };
+        for &(from, to) in moves {
             match result {
                 Ok(()) => {
                     self.state.trees.update(from, |row| row.remote = None);
@@ -234,6 +247,6 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 }
             }
         }
-        Ok(())
+        Ok(true)
     }
 }

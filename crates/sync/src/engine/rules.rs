@@ -70,12 +70,10 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Call this before the ranch changes a file, and before the state is stored. A file that
     /// leaves its path gets empty contents.
     pub(super) fn keep_rules(&mut self, path: &str, contents: &[u8]) {
-        if names::gitignore_folder(path).is_some() && !self.options.dry_run {
+        if let Some(folder) = names::gitignore_folder(path).filter(|_| !self.options.dry_run) {
             // The file may have changed since the scan has read its rules.
-            let mut file = Selection::default();
-            file.add(path);
             self.protection.privacy.git.load(&self.local, path);
-            if self.protection.privacy.git.refresh(&self.local, &file) {
+            if self.protection.privacy.git.read(&self.local, folder) {
                 self.apply_new_rules();
             }
             // A revert with the folder's key is a change by the owner, unless it displaces an edit.

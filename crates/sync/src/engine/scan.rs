@@ -28,7 +28,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         if self.stale.is_empty() {
             return Ok(false);
         }
-        let mut scan = self.local.scan(&self.stale, &self.protection.privacy.ignore)?;
+        let mut scan = self.protection.scan(&mut self.local, &self.state.trees, &self.stale)?;
         let scanned = std::mem::take(&mut self.stale);
         // In this order, a rule that was saved before its file is never missed.
         if self.protection.privacy.git.refresh(&self.local, &scanned) {

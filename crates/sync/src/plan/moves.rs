@@ -1,42 +1,60 @@
-//! Turns pairs of a deletion and a creation into moves. A wrong pair loses nothing: the scroll gets
-//! the history of another one, and its contents are compared afterwards like those of any scroll.
+//! Turns pairs of a deletion and a creation into moves.
+//!
+//! Equal files pair by the ends of their paths, so a copied folder pairs file by file. If a new
+//! file may be any of several missing ones, it is uploaded (R29): a wrong pair would give it the
+//! history of another file, and the edits that others have made there meanwhile.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use super::folders::scrolls_below;
 use super::{Action, FolderId, Input, Plan};
 use crate::names;
 use crate::trees::{Digest, Row, Trees};
 
-/// What a missing file and a new one have in common if they are the same file.
+/// What a missing file and a new one may have in common.
+#[derive(Clone, Copy)]
+enum Trait {
+    Id,
+    /// The contents, and this number of words at the end of the path.
+    Contents(usize),
+    /// An editor has replaced the file, and its folder was renamed.
+    FolderAndName,
+}
+
+/// The value of a [`Trait`].
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Likeness<'a> {
     Id(u64),
-    ContentsAndName(Digest, &'a str),
-    Contents(Digest),
-    /// An editor has replaced the file, and its folder was renamed.
+    Contents(Digest, &'a str),
     FolderAndName(u64, &'a str),
 }
 
-/// From the strongest likeness to the weakest.
-const STRENGTHS: Range<usize> = 0..4;
+/// The traits that these paths can have, strongest first.
+fn traits<'a>(paths: impl Iterator<Item = &'a str>) -> Vec<Trait> {
+    let words = paths.map(|path| path.split('/').count()).max().unwrap_or(0);
+    let contents = (0..=words).rev().map(Trait::Contents);
+    [Trait::Id].into_iter().chain(contents).chain([Trait::FolderAndName]).collect()
+}
 
 fn likeness<'a>(
-    strength: usize,
+    compared: Trait,
     (path, row): (&'a str, &Row),
     folder_id: FolderId<'_>,
 ) -> Option<Likeness<'a>> {
-    let local = row.local.map(|file| (file.digest, file.size));
-    let contents = local.or(row.synced.map(|synced| (synced.digest, synced.size)));
-    // All empty files look alike.
-    let digest = contents.filter(|(_, size)| *size > 0).map(|(digest, _)| digest);
-    let name = names::file_name(path);
-    match strength {
-        0 => (row.file_id != 0).then_some(Likeness::Id(row.file_id)),
-        1 => Some(Likeness::ContentsAndName(digest?, name)),
-        2 => digest.map(Likeness::Contents),
-        _ => Some(Likeness::FolderAndName(folder_id(names::folders_of(path).next_back()?)?, name)),
+    match compared {
+        Trait::Id => (row.file_id != 0).then_some(Likeness::Id(row.file_id)),
+        Trait::Contents(words) => {
+            let local = row.local.map(|file| (file.digest, file.size));
+            let (digest, size) = local.or(row.synced.map(|it| (it.digest, it.size)))?;
+            let inner_starts = path.rmatch_indices('/').map(|(at, _)| at + 1);
+            let start = [path.len()].into_iter().chain(inner_starts).chain([0]).nth(words)?;
+            // All empty files look alike.
+            (size > 0).then(|| Likeness::Contents(digest, &path[start..]))
+        }
+        Trait::FolderAndName => {
+            let folder = folder_id(names::folders_of(path).next_back()?)?;
+            Some(Likeness::FolderAndName(folder, names::file_name(path)))
+        }
     }
 }
 
@@ -52,18 +70,19 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     let mut new: Vec<_> =
         rows().filter(|(_, row)| row.local.is_some() && row.synced.is_none()).collect();
     let mut moves = Vec::new();
-    for strength in STRENGTHS {
+    for compared in traits(missing.keys().copied()) {
         if new.is_empty() || missing.is_empty() {
             break;
         }
-        let likeness = |path: &'a str, row: &Row| likeness(strength, (path, row), folder_id);
-        let mut sources = BTreeMap::<_, Vec<_>>::new();
+        let likeness = |path: &'a str, row: &Row| likeness(compared, (path, row), folder_id);
+        let mut sources = BTreeMap::new();
         for (&path, row) in &missing {
-            sources.entry(likeness(path, row)).or_default().push((path, row.remote.is_some()));
+            let only = Some((path, row.remote.is_some()));
+            sources.entry(likeness(path, row)).and_modify(|it| *it = None).or_insert(only);
         }
         sources.remove(&None);
         new.retain(|&(to, row)| {
-            let source = sources.get_mut(&likeness(to, &row)).and_then(Vec::pop);
+            let source = sources.get_mut(&likeness(to, &row)).and_then(Option::take);
             let Some((from, has_scroll)) = source else { return true };
             match (has_scroll, row.remote.is_some()) {
                 // The paths keep their actions, but the scroll stays until the file is uploaded.
@@ -100,8 +119,9 @@ pub fn renamed_without_scroll<'a>(
         rows.filter(|(_, row)| row.remote.is_none())
     };
     let gone = rows(Action::Forget).filter(|(_, row)| row.local.is_none()).collect::<Vec<_>>();
+    let traits = &traits(gone.iter().map(|(path, _)| *path));
     let likenesses = |path: &'a str, row: Row| {
-        STRENGTHS.filter_map(move |strength| likeness(strength, (path, &row), folder_id))
+        traits.iter().filter_map(move |compared| likeness(*compared, (path, &row), folder_id))
     };
     let mut targets = BTreeMap::new();
     for (to, row) in rows(Action::Upload).filter(|it| !gone.is_empty() && it.1.synced.is_none()) {

@@ -5,6 +5,7 @@
 //! keeps applying. So a change in the ranch can only make the rules list more.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash as _, Hasher};
 
 use super::memory::Withdrawal;
 use super::rule_file::{RuleFile, exclusions, is_weakened};
@@ -73,6 +74,11 @@ impl GitRules {
     /// Loads the rules for a file that exists, and [tells](RuleFile::note_entry) them about it.
     pub fn note_file(&mut self, local: &impl Local, path: &str) {
         self.load(local, path);
+        self.note_path(path);
+    }
+
+    /// Tells the rules that are loaded about a file that exists.
+    pub fn note_path(&mut self, path: &str) {
         for folder in folders_with_slash(path) {
             let files = [self.local.get_mut(folder), self.inner.get_mut(folder)];
             let incoming = self.incoming.get_mut(folder).map(|it| &mut it.1);
@@ -81,6 +87,15 @@ impl GitRules {
             for file in files.into_iter().flatten().flatten().chain(incoming).chain(top) {
                 names::prefixes_of(inner).for_each(|it| file.note_entry(it, it != inner));
             }
+        }
+    }
+
+    /// Hashes the loaded files that apply to an entry.
+    pub fn hash_rules(&self, entry: &str, hasher: &mut impl Hasher) {
+        for folder in folders_with_slash(entry) {
+            let files = [&self.local, &self.inner].into_iter().filter_map(|it| it.get(folder));
+            let incoming = self.incoming.get(folder).map(|(_, file)| file);
+            files.flatten().chain(incoming).for_each(|file| file.source.hash(hasher));
         }
     }
 
@@ -114,7 +129,7 @@ impl GitRules {
     }
 
     /// Reads the files of one folder, and returns whether one has changed.
-    fn read(&mut self, local: &impl Local, folder: &str) -> bool {
+    pub fn read(&mut self, local: &impl Local, folder: &str) -> bool {
         let others = local.read_other_rules(folder).into_iter();
         let (mut sources, inner): (Vec<_>, Vec<_>) =
             others.partition(|it| it.meant_name == Some(GITIGNORE_FILE));

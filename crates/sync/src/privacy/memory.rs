@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use prost::{Enumeration, Message};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::known_folders::{self, KnownFolders, Marks, Pack};
 use crate::local::{Local, Stat};
 use crate::names;
 use crate::selection::Selection;
@@ -15,6 +16,8 @@ use crate::selection::Selection;
 const KEPT_S: u64 = 365 * 86_400;
 /// The same, if the mark of its folder still covers its path. Build output comes and goes in bulk.
 const KEPT_IN_FOLDER_S: u64 = 86_400;
+/// If more files vanish together, a program has removed them, and no person has moved them.
+const MOVED_FILES_MAX: usize = 10;
 /// Bytes at the start of a file that identify its contents, together with its size.
 const SAMPLE_BYTES: usize = 4_096;
 /// Bytes of a text that identify it after an edit.
@@ -41,7 +44,7 @@ pub struct Mark {
     kind: i32,
     /// See [`Stat::id`].
     #[prost(fixed64, tag = "2")]
-    id: u64,
+    pub id: u64,
     #[prost(uint64, tag = "3")]
     size: u64,
     #[prost(int64, tag = "4")]
@@ -55,6 +58,9 @@ pub struct Mark {
     /// See [`excerpt`].
     #[prost(fixed64, tag = "8")]
     excerpt: u64,
+    /// Whether the file may have been edited since the sample, because it was packed.
+    #[prost(bool, tag = "9")]
+    may_be_edited: bool,
 }
 
 /// A change of a `.gitignore` that came from the ranch, and after which it may list less.
@@ -75,13 +81,22 @@ pub struct Withdrawal {
 #[derive(Message)]
 pub struct Changes {
     #[prost(message, repeated, tag = "1")]
-    pub marks: Vec<MarkChange>,
+    marks: Vec<MarkChange>,
     #[prost(message, repeated, tag = "2")]
     withdrawals: Vec<Withdrawal>,
     #[prost(bool, tag = "3")]
     has_foreign_catch_all: bool,
     #[prost(string, repeated, tag = "4")]
     rules: Vec<String>,
+    /// Releases up to 0.8.0 neither write nor read these.
+    #[prost(btree_map = "string, message", tag = "5")]
+    packs: BTreeMap<String, Pack>,
+}
+
+impl Changes {
+    pub fn count(&self) -> usize {
+        self.marks.len() + self.packs.len()
+    }
 }
 
 #[derive(Message)]
@@ -96,6 +111,8 @@ pub struct MarkChange {
 pub struct Memory {
     /// The path of a folder ends with `/`.
     marks: BTreeMap<String, Mark>,
+    /// These have the other marks.
+    pub folders: KnownFolders,
     /// The path at which each file was last left out.
     paths_by_id: HashMap<u64, String>,
     pub withdrawals: Vec<Withdrawal>,
@@ -128,7 +145,7 @@ pub struct Missing<'a> {
 
 impl Memory {
     pub fn kind_at(&self, path: &str) -> Option<Kind> {
-        self.marks.get(path).map(Mark::kind)
+        self.marks.get(path).map(Mark::kind).or_else(|| self.folders.kind_at(path))
     }
 
     /// The stronger one of the marks of a file's path and id.
@@ -173,14 +190,18 @@ impl Memory {
             if mark.sample != 0 && (mark.id == 0 || self.path_of(mark.id) == Some(path.as_str())) {
                 missing.samples.insert(mark.sample, kind);
             }
-            let has_vanished = (is_private || is_note || is_backup) && self.vanished.contains(path);
+            // The sample may not match the file any more, so each weaker sign counts.
+            let is_unsure = mark.may_be_edited && self.vanished.len() <= MOVED_FILES_MAX;
+            let has_vanished =
+                (is_private || is_note || is_backup || is_unsure) && self.vanished.contains(path);
             if has_vanished && mark.excerpt != 0 {
-                missing.excerpts.insert(mark.excerpt, (kind, is_note && !is_secret(path)));
+                let is_plain_note = is_note && !is_secret(path) && !is_unsure;
+                missing.excerpts.insert(mark.excerpt, (kind, is_plain_note));
                 missing.named_excerpts.insert((mark.excerpt, name));
             }
             // The trash and git-ignored folders are emptied in bulk, and have common names.
-            let is_bulk =
-                names::is_in_trash(path) || (!is_private && self.folder_around(path).is_some());
+            let is_bulk = names::is_in_trash(path)
+                || (!is_private && !is_unsure && self.folder_around(path).is_some());
             if (has_vanished && !is_bulk) || (is_private && !is_note && is_secret(path)) {
                 missing.names.insert(name, kind);
             }
@@ -232,8 +253,47 @@ impl Memory {
         };
         let (sample, excerpt) = known.map_or_else(read, |old| (old.sample, old.excerpt));
         let kind = kind.into();
-        let mark = Mark { kind, id, size, modified_ms, missing_since_s: None, sample, excerpt };
+        let mark = Mark { kind, id, size, modified_ms, sample, excerpt, ..Mark::default() };
         self.set(path, Some(mark));
+    }
+
+    /// Moves the marks of some files into their folder's pack.
+    pub fn pack(&mut self, folder: &str, pack: Pack, files: &[&str]) {
+        let mut by_name = BTreeMap::new();
+        for path in files {
+            let mark = self.marks.get(*path).cloned();
+            by_name.extend(mark.map(|mark| (names::file_name(path).to_owned(), mark)));
+            self.set(path, None);
+        }
+        let (files, marks) = (files.len() as u32, Marks { by_name }.encode_to_vec().into());
+        self.set_pack(folder, Some(Pack { files, marks, ..pack }));
+    }
+
+    /// Takes the marks out of some packs, so that the next scan lists their folders.
+    pub fn unpack(&mut self, mut is_outdated: impl FnMut(&str, &Pack) -> bool) {
+        let outdated = self.folders.iter().filter(|(folder, pack)| is_outdated(folder, pack));
+        for folder in outdated.map(|(folder, _)| folder.to_owned()).collect::<Vec<_>>() {
+            self.set_pack(&folder, None);
+        }
+    }
+
+    fn set_pack(&mut self, folder: &str, pack: Option<Pack>) {
+        for (name, mark) in self.folders.set(folder.to_owned(), pack).unwrap_or_default().marks() {
+            let path = format!("{folder}/{name}");
+            // Release 0.8.0 may have marked the file again.
+            if !self.marks.contains_key(&path) {
+                self.set(&path, Some(Mark { may_be_edited: true, ..mark }));
+            }
+        }
+    }
+
+    /// Unpacks the files with these ids. They have a further link, or have moved during the scan.
+    pub fn unpack_files(&mut self, ids: impl Iterator<Item = u64>) {
+        let unknown = ids.filter(|id| !self.has_file(*id));
+        let holders: HashSet<_> = unknown.filter_map(|id| self.folders.holder_of(id)).collect();
+        if !holders.is_empty() {
+            self.unpack(|folder, _| holders.contains(&known_folders::hash(folder)));
+        }
     }
 
     pub fn mark_folder(&mut self, folder: &str, kind: Kind) {
@@ -274,7 +334,7 @@ impl Memory {
     }
 
     pub fn count(&self) -> usize {
-        self.marks.len()
+        self.marks.len() + self.folders.iter().len()
     }
 
     fn extent(&self) -> (usize, usize, bool) {
@@ -287,7 +347,7 @@ impl Memory {
 
     /// Whether the changes must not wait for the next run. A growing log file can wait.
     pub fn is_urgent(&self) -> bool {
-        self.has_urgent_mark || self.stored != self.extent()
+        self.has_urgent_mark || self.stored != self.extent() || !self.folders.is_saved()
     }
 
     /// The changes since [`Memory::set_saved`], or everything.
@@ -301,11 +361,14 @@ impl Memory {
         };
         let withdrawals = self.withdrawals[first..].to_vec();
         let rules = self.rules[if is_complete { 0 } else { self.stored.1 }..].to_vec();
-        Changes { marks, withdrawals, rules, has_foreign_catch_all: self.has_foreign_catch_all }
+        let (has_foreign_catch_all, packs) =
+            (self.has_foreign_catch_all, self.folders.changes(is_complete));
+        Changes { marks, withdrawals, has_foreign_catch_all, rules, packs }
     }
 
     pub fn set_saved(&mut self) {
         self.unsaved.clear();
+        self.folders.set_saved();
         self.has_urgent_mark = false;
         self.stored = self.extent();
     }
@@ -314,6 +377,7 @@ impl Memory {
         for MarkChange { path, mark } in changes.marks {
             self.set(&path, mark);
         }
+        self.folders.replay(changes.packs);
         self.withdrawals.extend(changes.withdrawals);
         self.rules.extend(changes.rules);
         self.has_foreign_catch_all = changes.has_foreign_catch_all;

@@ -15,6 +15,8 @@ use crate::patterns::{self, Patterns};
 /// Maximum bytes of a line that is repaired, and maximum times that one repair applies to it.
 const LINE_BYTES_MAX: usize = 1_024;
 const REPEATS_MAX: usize = 16;
+/// The characters of usual rules, besides letters and digits.
+const PLAIN: &str = "/._-*?[]~$";
 
 #[derive(Deserialize)]
 struct Table {
@@ -82,7 +84,7 @@ fn repairs(line: &str, base: &str) -> Vec<String> {
         return is_name.then(|| format!("\\{}", line.trim_start())).into_iter().collect();
     }
     let mut text = line.to_owned();
-    for _ in 0..REPEATS_MAX {
+    for _ in (0..REPEATS_MAX).take_while(|_| !is_plain(line)) {
         let next = TABLE.1.iter().fold(text.clone(), |it, (find, new)| replaced(it, find, new));
         if std::mem::replace(&mut text, next) == text {
             break;
@@ -101,6 +103,11 @@ fn repairs(line: &str, base: &str) -> Vec<String> {
     rules.dedup();
     rules.retain(|rule| rule != line);
     rules
+}
+
+/// Whether no repair applies to a line. This saves most syncs the compilation of the table.
+fn is_plain(line: &str) -> bool {
+    !line.contains("//") && line.chars().all(|it| it.is_ascii_alphanumeric() || PLAIN.contains(it))
 }
 
 /// As [`patterns::within`], for a rule with `!` or a mistyped one too.
@@ -128,5 +135,6 @@ pub fn meant_name(name: &str, naming: Naming) -> Option<&'static str> {
     let lower = name.to_ascii_lowercase();
     let meant = if lower.contains("git") { GITIGNORE_FILE } else { IGNORE_FILE };
     let is_right = meant == if naming.ignores_case { lower.as_str() } else { name };
-    (!is_right && TABLE.0.is_match(&lower)).then_some(meant)
+    let is_similar = lower.contains("gnor") || lower.contains("ngor");
+    (!is_right && is_similar && TABLE.0.is_match(&lower)).then_some(meant)
 }

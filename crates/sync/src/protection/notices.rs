@@ -16,22 +16,7 @@ impl Protection {
         &'a self,
         trees: &'a Trees,
     ) -> impl Iterator<Item = (&'a String, &'a Verdict)> {
-        let is_stopped = move |(path, verdict): &(&String, &Verdict)| {
-            let is_note = names::is_document(path) && !verdict.is_private;
-            match verdict.reason {
-                Reason::Name => false,
-                _ if trees.get(path).synced.is_some() => true,
-                Reason::Remembered
-                | Reason::Copy(_)
-                | Reason::WithdrawnRule(_)
-                | Reason::UnusableRules(_)
-                | Reason::Mistyped { .. }
-                | Reason::Misnamed => true,
-                Reason::ForeignCatchAll(_) => is_note,
-                _ => is_note && trees.below(verdict.entry(path)).any(|it| it.1.synced.is_some()),
-            }
-        };
-        self.left_out.iter().filter(is_stopped)
+        self.left_out.iter().filter(|(path, verdict)| is_stopped(trees, path, verdict))
     }
 
     /// The paths that are held or left out.
@@ -104,6 +89,22 @@ impl Protection {
         let if_new = privacy.decide(path, Facts::default());
         let despite = if_new.as_ref().and_then(Verdict::rule).map(Into::into);
         Explanation::Synced { exists, consent: privacy.ignore.rule_for(path), despite }
+    }
+}
+
+pub(super) fn is_stopped(trees: &Trees, path: &str, verdict: &Verdict) -> bool {
+    let is_note = names::is_document(path) && !verdict.is_private;
+    match verdict.reason {
+        Reason::Name => false,
+        _ if trees.get(path).synced.is_some() => true,
+        Reason::Remembered
+        | Reason::Copy(_)
+        | Reason::WithdrawnRule(_)
+        | Reason::UnusableRules(_)
+        | Reason::Mistyped { .. }
+        | Reason::Misnamed => true,
+        Reason::ForeignCatchAll(_) => is_note,
+        _ => is_note && trees.below(verdict.entry(path)).any(|it| it.1.synced.is_some()),
     }
 }
 

@@ -21,7 +21,7 @@ fn open() -> (DiskFolder, Disk) {
 
 fn scan(disk: &mut Disk) -> Scan {
     let ignore = Ignore::parse(b"", disk.naming()).unwrap();
-    disk.scan(&Selection::ALL, &ignore).unwrap()
+    disk.scan(&Selection::ALL, &ignore, &<_>::default()).unwrap()
 }
 
 fn write(disk: &mut Disk, path: &str, text: &str, old: Option<&str>) -> Result<Stat, Failure> {

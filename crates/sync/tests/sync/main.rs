@@ -7,6 +7,8 @@ mod accidents;
 #[cfg(unix)]
 mod attributes;
 #[cfg(unix)]
+mod costs;
+#[cfg(unix)]
 mod disk;
 mod folders;
 #[cfg(unix)]

@@ -90,6 +90,10 @@ pub struct World<F: Syncable> {
     pub tenant: RefCell<Tenant>,
     pub random: RefCell<fastrand::Rng>,
     pub chances: Cell<Chances>,
+    /// The requests that syncs have sent.
+    pub requests: Cell<usize>,
+    /// The files that scans have examined.
+    pub examined: Cell<usize>,
     /// Whether only the first folder is edited.
     pub has_one_author: Cell<bool>,
     has_secrets: Cell<bool>,
@@ -119,6 +123,8 @@ impl<F: Syncable> World<F> {
             tenant: RefCell::default(),
             random: RefCell::new(fastrand::Rng::with_seed(seed)),
             chances: Cell::default(),
+            requests: Cell::new(0),
+            examined: Cell::new(0),
             has_one_author: Cell::new(false),
             has_secrets: Cell::new(false),
             renamed_folders: RefCell::default(),

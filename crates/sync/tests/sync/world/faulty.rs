@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_http_client::ClientError;
-use ranch_sync::local::{Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
+use ranch_sync::local::{Failure, FileWrite, KnownFolders, Pieces, RuleSource, Scan, Stat};
 use ranch_sync::names::Naming;
 use ranch_sync::remote::{
     Arrived, Attributes, Changes, Identity, LargeRead, LargeWrite, Metadata, Scroll, ScrollWrite,
@@ -60,6 +60,7 @@ impl<F: Syncable> FaultyRemote<F> {
 
     fn request<T>(&self, effect: impl FnOnce(&mut Tenant) -> T) -> Result<T, ClientError> {
         let lost = || ClientError::Unreachable { url: String::new(), reason: "fault".to_owned() };
+        self.world().requests.update(|count| count + 1);
         let result = self.step().then(|| effect(&mut self.world().tenant.borrow_mut()));
         result.filter(|_| self.step()).ok_or_else(lost)
     }
@@ -191,6 +192,10 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
         self.request(|tenant| tenant.rename(from, to))
     }
 
+    async fn rename_each(&mut self, moves: &[(&str, &str)]) -> Result<bool, ClientError> {
+        self.request(|tenant| tenant.rename_each(moves))
+    }
+
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {
         self.request(|tenant| tenant.would_expose(from, to))
     }
@@ -259,8 +264,23 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         self.inner.name()
     }
 
-    fn scan(&mut self, selection: &Selection, ignore: &Ignore) -> Result<Scan, SyncError> {
-        if self.link.step() { self.inner.scan(selection, ignore) } else { Err(disk_error()) }
+    fn scan(
+        &mut self,
+        selection: &Selection,
+        ignore: &Ignore,
+        known: &KnownFolders,
+    ) -> Result<Scan, SyncError> {
+        if !self.link.step() {
+            return Err(disk_error());
+        }
+        let scan = self.inner.scan(selection, ignore, known)?;
+        self.link.world().examined.update(|count| count + scan.files.len());
+        Ok(scan)
+    }
+
+    /// The folders of seeded runs are small.
+    fn small_folder_files(&self) -> usize {
+        if self.link.world().has_secrets.get() { 0 } else { self.inner.small_folder_files() }
     }
 
     fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure> {

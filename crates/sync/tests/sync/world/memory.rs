@@ -2,12 +2,15 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::rc::Rc;
 use std::time::Duration;
 use std::{fs, io};
 
 use bytes::Bytes;
-use ranch_sync::local::{Failure, FileWrite, Pieces, RuleSource, Scan, Stat};
+use ranch_sync::local::{
+    Failure, FileWrite, KnownFolder, KnownFolders, Pieces, RuleSource, Scan, Stat,
+};
 use ranch_sync::names::{self, Naming};
 use ranch_sync::remote::{Attributes, FolderMove, Source};
 use ranch_sync::trees::Digest;
@@ -47,6 +50,10 @@ struct File {
     time: u64,
     modified_ms: i64,
     is_executable: bool,
+}
+
+fn parent(path: &str) -> &str {
+    names::folders_of(path).next_back().unwrap_or_default()
 }
 
 impl File {
@@ -250,13 +257,34 @@ impl Local for MemoryFolder {
         String::new()
     }
 
-    fn scan(&mut self, selection: &Selection, ignore: &Ignore) -> Result<Scan, SyncError> {
+    fn scan(
+        &mut self,
+        selection: &Selection,
+        ignore: &Ignore,
+        known: &KnownFolders,
+    ) -> Result<Scan, SyncError> {
         let this = self.0.borrow();
-        let files = this.files.iter().filter(|(it, _)| selection.contains(it));
+        let mut stamps = HashMap::<_, DefaultHasher>::new();
+        for (path, file) in &this.files {
+            (path, file.id).hash(stamps.entry(parent(path)).or_default());
+        }
+        let mut scan = Scan::default();
+        for (folder, stamp) in stamps.into_iter().map(|(it, hasher)| (it, hasher.finish())) {
+            if known.get(folder).is_some_and(|it| it.stamp == stamp && !selection.reports(folder)) {
+                scan.unchanged.insert(folder.to_owned());
+            } else {
+                scan.listed.insert(folder.to_owned(), KnownFolder { stamp, names: Vec::new() });
+            }
+        }
+        let is_examined = |path: &str| {
+            let known = known.get(parent(path)).filter(|_| scan.unchanged.contains(parent(path)));
+            known.is_none_or(|it| it.names.iter().any(|it| it == names::file_name(path)))
+        };
+        let files = this.files.iter().filter(|(it, _)| selection.contains(it) && is_examined(it));
         let files =
             files.filter(|(it, _)| !(ignore.contains(it) && ignore.is_temporary(it, false)));
         let files = files.map(|(path, file)| (path.clone(), file.stat())).collect();
-        Ok(Scan { files, skipped: Vec::new() })
+        Ok(Scan { files, ..scan })
     }
 
     fn read(&mut self, path: &str, _: u64) -> Result<(Stat, Pieces), Failure> {

@@ -188,10 +188,7 @@ impl Tenant {
         let is_whole =
             !self.read_only.iter().any(|it| is_inside(it, &moved.from) || is_inside(it, &moved.to));
         for source in sources {
-            let Scroll { attributes, revision, .. } = self.read(source).unwrap();
-            self.put_with(&target(source), Some(&files[source]), attributes);
-            self.log.last_mut().unwrap().moved_from = Some((source.clone(), revision));
-            self.put(source, None);
+            self.move_scroll(source, &target(source));
             if self.records_folders && is_whole && source != from {
                 for entry in self.log.iter_mut().rev().take(2) {
                     entry.folder_move = Some(Box::new(moved.clone()));
@@ -199,6 +196,26 @@ impl Tenant {
             }
         }
         Ok(())
+    }
+
+    pub fn rename_each(&mut self, moves: &[(&str, &str)]) -> bool {
+        let is_possible = |&(from, to): &(&str, &str)| {
+            self.check_scope(from).and(self.check_scope(to)).is_ok()
+                && self.read(from).is_some()
+                && self.read(to).is_none()
+        };
+        let is_accepted = self.records_folders && moves.iter().all(is_possible);
+        for (from, to) in moves.iter().filter(|_| is_accepted) {
+            self.move_scroll(from, to);
+        }
+        is_accepted
+    }
+
+    fn move_scroll(&mut self, from: &str, to: &str) {
+        let Scroll { attributes, revision, contents, .. } = self.read(from).unwrap();
+        self.put_with(to, Some(&contents), attributes);
+        self.log.last_mut().unwrap().moved_from = Some((from.to_owned(), revision));
+        self.put(from, None);
     }
 
     pub fn would_expose(&self, from: &str, to: &str) -> bool {

@@ -1,0 +1,181 @@
+//! What a sync examines and requests, and that saving this work releases no file (R20).
+
+use std::fs;
+use std::rc::Rc;
+
+use ranch_sync::names::Naming;
+use ranch_sync::{Options, Outcome};
+
+use crate::world::folder::{DiskFolder, Folder as _};
+use crate::world::{CLIENT, MemoryFolder, Syncable, World};
+
+const RULE_FILES: [&str; 2] = [".gitignore", ".ranchignore"];
+
+/// Syncs in a new process, which has no report of any change.
+fn sync<F: Syncable>(world: &Rc<World<F>>) -> Outcome {
+    world.sync_with(0, Options::default()).unwrap()
+}
+
+/// Syncs until the scan examines only this number of files. A folder is listed again if it has
+/// changed in the present step of the disk's clock.
+fn settle(world: &Rc<World<DiskFolder>>, files: usize) {
+    let examined = |_| (world.examined.set(0), sync(world), world.examined.get()).2;
+    assert!((0..100).map(examined).any(|it| it == files), "{}", world.examined.get());
+}
+
+fn scrolls<F: Syncable>(world: &World<F>) -> Vec<String> {
+    world.tenant.borrow().files().into_keys().filter(|it| it != ".gitignore").collect()
+}
+
+/// A note, and the ignored folder `deps` with 300 files in 30 subfolders. Also returns the number
+/// of files outside that folder.
+fn with_ignored_folder(rule_file: &str) -> (Rc<World<DiskFolder>>, usize) {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let save = |path: &str, text: &str| world.machines[0].folder.save(path, text.as_bytes(), true);
+    assert!(save(rule_file, "deps/\n") && save("a.md", "public"));
+    for number in 0..300 {
+        let text = format!("The file number {number:03} of a package has this one long line.\n");
+        save(&format!("deps/p{}/lib/{}.md", number / 10, number % 10), &text);
+    }
+    let outside = 1 + usize::from(rule_file == ".gitignore");
+    settle(&world, outside);
+    (world, outside)
+}
+
+#[test]
+fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
+    for rule_file in RULE_FILES {
+        let (world, outside) = with_ignored_folder(rule_file);
+        assert_eq!(sync(&world).problems.contains_key("deps"), rule_file == ".gitignore");
+        let (folder, at) =
+            (&world.machines[0].folder, |it: &str| world.machines[0].folder.path().join(it));
+        let copy_out = |from: &str, to: &str| {
+            fs::copy(at(from), at(to)).and_then(|_| fs::remove_file(at(from))).unwrap();
+        };
+        folder.save("deps/p1/lib/new.txt", b"new", true);
+        folder.save("deps/p2/lib/0.md", b"rewritten", true);
+        folder.save("deps/p3/lib/1.md", b"rewritten too", true);
+        let longer = [fs::read(at("deps/p4/lib/2.md")).unwrap(), b"more".into()].concat();
+        folder.save("deps/p4/lib/2.md", &longer, true);
+        settle(&world, outside);
+        assert!(folder.move_file("deps/p1/lib/new.txt", "new.txt"));
+        assert!(folder.move_file("deps/p2/lib/0.md", "renamed.md"));
+        copy_out("deps/p3/lib/1.md", "1.md");
+        copy_out("deps/p4/lib/2.md", "edited.md");
+        copy_out("deps/p5/lib/3.md", "copied.md");
+        fs::hard_link(at("deps/p6/lib/4.md"), at("linked.md")).unwrap();
+        assert!(folder.move_folder("deps/p7", "package"));
+        sync(&world);
+        assert!(folder.move_folder("deps", "renamed"));
+        folder.save("b.md", b"public too", true);
+        sync(&world);
+        assert_eq!(scrolls(&world), ["a.md", "b.md"], "{rule_file}");
+    }
+}
+
+#[test]
+fn released_and_synced_files_in_an_ignored_folder_keep_syncing() {
+    let (world, _) = with_ignored_folder(".gitignore");
+    let folder = &world.machines[0].folder;
+    folder.save("deps/p1/lib/own.js", b"1", true);
+    sync(&world);
+    folder.set_ignore_file("!/deps/p1/lib/own.js\n!*.css\n");
+    world.write(CLIENT, "deps/p2/lib/theirs.js", b"1");
+    world.write(CLIENT, "deps/p3/lib/0.md", b"a scroll does not replace a left-out file");
+    sync(&world);
+    // The notes beside synced files are worth a notice each.
+    settle(&world, 304);
+    assert_eq!(sync(&world).withheld, 300);
+    for path in ["deps/p1/lib/own.js", "deps/p2/lib/theirs.js", "deps/p4/lib/new.css"] {
+        folder.save(path, b"edited", true);
+        sync(&world);
+        assert_eq!(world.tenant.borrow().files()[path], b"edited");
+    }
+    assert!(folder.files()["deps/p3/lib/0.md"].starts_with(b"The file"));
+    for number in 0..300 {
+        let path = format!("deps/p{}/lib/{}.md", number / 10, number % 10);
+        assert!(folder.move_file(&path, &format!("{path}.js")));
+    }
+    settle(&world, 5);
+    folder.save("deps/p1/lib/own.js", b"again", true);
+    sync(&world);
+    assert_eq!(world.tenant.borrow().files()["deps/p1/lib/own.js"], b"again");
+}
+
+#[test]
+fn a_skipped_file_still_shows_that_a_rule_is_correct() {
+    let (world, _) = with_ignored_folder(".gitignore");
+    let folder = &world.machines[0].folder;
+    folder.set_ignore_file("*.pdf\n");
+    folder.save("deps/p9/lib/manual.pdf", b"manual", true);
+    folder.save("Scan.PDF", b"scan", true);
+    settle(&world, 3);
+    folder.save("Other.PDF", b"other", true);
+    sync(&world);
+    assert_eq!(scrolls(&world), ["Other.PDF", "Scan.PDF", "a.md"]);
+}
+
+#[test]
+fn a_small_private_folder_is_examined_for_edits() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let folder = &world.machines[0].folder;
+    folder.set_ignore_file("Diary/\n");
+    for text in ["first", "second"] {
+        folder.save("Diary/today.md", text.as_bytes(), true);
+        settle(&world, 1);
+    }
+    folder.save("copy.md", b"second", true);
+    folder.delete("Diary/today.md");
+    sync(&world);
+    assert!(scrolls(&world).is_empty());
+}
+
+/// The path from which the last move has taken a scroll.
+fn origin(world: &World<MemoryFolder>, path: &str) -> Option<String> {
+    Some(world.tenant.borrow().history(path).remove(0).moved_from?.0)
+}
+
+#[test]
+fn many_renames_take_few_requests_and_equal_files_pair_by_their_paths() {
+    let world = World::<MemoryFolder>::new(0, Naming::default());
+    let folder = &world.machines[0].folder;
+    let copy = |from: &str, to: &str| (folder.save(to, b"equal", true), folder.delete(from));
+    for number in 0..100 {
+        folder.save(&format!("notes/{number}.md"), number.to_string().as_bytes(), true);
+        folder.save(&format!("old/{number}/doc/LICENSE"), b"equal", true);
+    }
+    sync(&world);
+    for number in 0..100 {
+        assert!(folder.move_file(&format!("notes/{number}.md"), &format!("notes/x{number}.md")));
+        copy(&format!("old/{number}/doc/LICENSE"), &format!("a/new/{number}/doc/LICENSE"));
+    }
+    world.requests.set(0);
+    sync(&world);
+    assert!(world.requests.get() < 10, "{} requests", world.requests.get());
+    for number in 0..100 {
+        let found = origin(&world, &format!("a/new/{number}/doc/LICENSE"));
+        assert_eq!(found, Some(format!("old/{number}/doc/LICENSE")));
+    }
+    // Nothing says which file has become which (R29).
+    copy("a/new/1/doc/LICENSE", "one.txt");
+    copy("a/new/2/doc/LICENSE", "two.txt");
+    sync(&world);
+    assert_eq!(["one.txt", "two.txt"].map(|it| origin(&world, it)), [None, None]);
+    assert_eq!(folder.files(), world.tenant.borrow().files());
+}
+
+#[test]
+fn a_refused_move_stops_no_other_one() {
+    let world = World::<MemoryFolder>::new(0, Naming::default());
+    for name in ["a", "b", "c"] {
+        world.write(0, name, name.as_bytes());
+    }
+    sync(&world);
+    world.tenant.borrow_mut().read_only.push("b2".to_owned());
+    for name in ["a", "b", "c"] {
+        assert!(world.machines[0].folder.move_file(name, &format!("{name}2")));
+    }
+    assert!(sync(&world).problems.keys().eq(["b2"]));
+    assert_eq!(scrolls(&world), ["a2", "b", "c2"]);
+    assert_eq!(origin(&world, "c2").as_deref(), Some("c"));
+}
