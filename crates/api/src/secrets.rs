@@ -5,7 +5,8 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::hash::{Hash, Hasher};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use memchr::memmem::Finder;
 use ranch_platform::text_file::{UTF8_MARK, Utf16};
@@ -69,9 +70,14 @@ pub struct Marker {
     pub parent_file: Option<String>,
 }
 
+/// Compiled on first use, because a sync without changes searches no file.
 #[derive(Deserialize)]
-#[serde(try_from = "String")]
-struct Pattern(Regex);
+#[serde(transparent)]
+struct Pattern {
+    source: String,
+    #[serde(skip)]
+    regex: OnceLock<Regex>,
+}
 
 /// A secret in a file or text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +103,13 @@ impl fmt::Debug for Secrets {
     /// Omits the keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secrets").finish_non_exhaustive()
+    }
+}
+
+impl Hash for Secrets {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.known.iter().for_each(|key| key.needle().hash(hasher));
+        self.skips_guesses.hash(hasher);
     }
 }
 
@@ -192,18 +205,20 @@ fn narrowed(contents: &[u8]) -> Cow<'_, [u8]> {
 
 impl Rule {
     fn applies_to(&self, name: Option<&str>) -> bool {
-        let matches = |pattern: &Pattern| name.is_some_and(|name| pattern.0.is_match(name));
+        let matches = |pattern: &Pattern| name.is_some_and(|name| pattern.regex().is_match(name));
         self.name.as_ref().is_none_or(matches) && !self.except.as_ref().is_some_and(matches)
     }
 
     /// The offset of the first secret.
     fn find(&self, text: &[u8]) -> Option<usize> {
-        let Pattern(pattern) = &self.pattern;
-        if !pattern.is_match(text) || self.context.as_ref().is_some_and(|it| !it.0.is_match(text)) {
+        let pattern = self.pattern.regex();
+        if !pattern.is_match(text)
+            || self.context.as_ref().is_some_and(|it| !it.regex().is_match(text))
+        {
             return None;
         }
         pattern.captures_iter(text).find_map(|found| match found.get_group(1) {
-            Some(key) => (!RULES.placeholder.0.is_match(&text[key])).then_some(key.start),
+            Some(key) => (!RULES.placeholder.regex().is_match(&text[key])).then_some(key.start),
             None => found.get_match().map(|whole| whole.start()),
         })
     }
@@ -218,18 +233,19 @@ impl Marker {
     /// Whether a file that has the marker's name is the marker.
     #[must_use]
     pub fn matches(&self, contents: &[u8]) -> bool {
-        self.pattern.0.is_match(&*narrowed(contents))
+        self.pattern.regex().is_match(&*narrowed(contents))
     }
 }
 
-impl TryFrom<String> for Pattern {
-    type Error = String;
-
-    fn try_from(pattern: String) -> Result<Self, String> {
-        let of_bytes = syntax::Config::new().unicode(false).utf8(false);
-        let config = Regex::config().utf8_empty(false);
-        let regex = Regex::builder().syntax(of_bytes).configure(config).build(&pattern);
-        regex.map(Self).map_err(|error| format!("{pattern}: {error}"))
+impl Pattern {
+    #[expect(clippy::expect_used, reason = "the file is embedded, and a test compiles it")]
+    fn regex(&self) -> &Regex {
+        self.regex.get_or_init(|| {
+            let of_bytes = syntax::Config::new().unicode(false).utf8(false);
+            let config = Regex::config().utf8_empty(false);
+            let regex = Regex::builder().syntax(of_bytes).configure(config).build(&self.source);
+            regex.expect("the pattern is valid")
+        })
     }
 }
 
@@ -269,6 +285,15 @@ mod tests {
                 let found = Secrets::default().in_file(&name, &bytes).map(|it| it.to_string());
                 assert_eq!(found, expected, "{name}: {text}");
             }
+        }
+    }
+
+    #[test]
+    fn all_patterns_are_valid() {
+        let optional = RULES.contents.iter().flat_map(|it| [&it.context, &it.name, &it.except]);
+        let contents = RULES.contents.iter().map(|it| &it.pattern).chain(optional.flatten());
+        for pattern in contents.chain(RULES.folders.iter().map(|it| &it.pattern)) {
+            assert_eq!(pattern.regex().pattern_len(), 1);
         }
     }
 

@@ -11,6 +11,7 @@ mod exported;
 mod filter;
 mod find;
 mod folder;
+mod hashes;
 mod installation;
 mod layout;
 mod listed;
@@ -34,7 +35,7 @@ use serde_json::json;
 
 use super::payload::Payload;
 use crate::connection::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
-use crate::connection::secrets;
+use crate::connection::{contexts, secrets};
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::scrolls::windows_paths;
@@ -252,7 +253,10 @@ impl CommandError for ImportError {}
 pub async fn run(args: ImportArgs) -> Result<(), CliError> {
     let keys = [args.client.key.as_ref(), args.admin_key.admin_key.as_ref()];
     let secrets = (!args.allow_secrets).then(|| secrets::known(&keys, &args.local));
+    let hashes =
+        contexts::directory().filter(|_| !args.policy.dry_run).map(|it| it.join("imports"));
     let selection = Selection {
+        hashes: hashes.as_deref(),
         phext: args.client.phext.as_deref(),
         format: args.format,
         at: args.at.as_deref(),

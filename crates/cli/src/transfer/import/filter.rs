@@ -1,5 +1,6 @@
 //! Keeps out of a folder import what `.ranchignore` lists, and secrets that no `!` rule asks for.
 
+use std::fs::Metadata;
 use std::io;
 use std::path::Path;
 
@@ -29,14 +30,19 @@ impl<'a> Filter<'a> {
     }
 
     /// Why a file is left out, if a rule says so. `name` is its path within the folder.
-    pub fn objection(&self, path: &Path, name: &str) -> io::Result<Option<String>> {
-        Ok(self.rules.objection(&normalized(name), &path.metadata()?, self.secrets.is_none()))
+    pub fn objection(&self, name: &str, file: &Metadata) -> Option<String> {
+        self.rules.objection(&normalized(name), file, self.secrets.is_none())
+    }
+
+    /// The secrets that keep a file out; `None` if the user allows all.
+    pub fn secrets_for(&self, name: &str) -> Option<Secrets> {
+        self.secrets.map(|all| self.rules.secrets_for(&normalized(name), all))
     }
 
     /// Why a file is left out, if it contains a secret.
     pub fn finding(&self, name: &str, source: &Source) -> io::Result<Option<String>> {
-        let (Some(all), name) = (self.secrets, &*normalized(name)) else { return Ok(None) };
-        let known = self.rules.secrets_for(name, all);
+        let Some(known) = self.secrets_for(name) else { return Ok(None) };
+        let name = &*normalized(name);
         Ok(secrets::find(&known, Some(name), source)?.map(|finding| {
             if !finding.is_guess {
                 return format!("it contains {finding}");

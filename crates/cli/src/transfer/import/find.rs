@@ -72,6 +72,8 @@ pub struct Selection<'a> {
     pub at: Option<&'a str>,
     /// Whether to import a directory as a folder of notes, even if it has phext files.
     pub texts: bool,
+    /// The directory with the [hashes](super::hashes) of imported folders.
+    pub hashes: Option<&'a Path>,
     /// Finds the files of a folder that are left out.
     pub secrets: Option<&'a Secrets>,
 }
@@ -210,14 +212,14 @@ fn is_set_aside(path: &Path) -> bool {
 
 /// Finds phext files or, if there are none, all files.
 fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, CliError> {
-    let Selection { phext, at, texts, secrets, .. } = selection;
+    let Selection { phext, at, texts, .. } = selection;
     let list = || {
         own_data::check(dir)?;
         text_folder::list(dir).map_err(CliError::file("read", dir))
     };
     let scope = Scope::new(at.unwrap_or_default(), texts);
     if texts || at.is_some() {
-        return Ok(folder::find(dir, &list()?, phext, scope, secrets));
+        return Ok(folder::find(dir, &list()?, scope, selection));
     }
     let found = in_directory(dir)?;
     if !found.sources.is_empty() || !found.problems.is_empty() || found.settings.is_some() {
@@ -234,7 +236,7 @@ fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, 
     let has_phexts = names.iter().any(|name| jsonl::is_phext(Path::new(name)));
     let has_documents = names.iter().any(|name| ranch_sync::names::is_document(name));
     let has_texts = has_documents || !(has_phexts || names.is_empty());
-    Ok(if has_texts { folder::find(dir, &entries, phext, scope, secrets) } else { found })
+    Ok(if has_texts { folder::find(dir, &entries, scope, selection) } else { found })
 }
 
 /// Finds the files of a directory.
@@ -258,7 +260,7 @@ pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
             }
             continue;
         };
-        if let Ok(Some(reason)) = filter.objection(&path, file) {
+        if let Ok(Some(reason)) = path.metadata().map(|it| filter.objection(file, &it)) {
             found.skipped.push(format!("{shown}: {reason}"));
         } else if path.is_file() {
             found.add(file, shown, Input::file(path.clone()), is_archive);

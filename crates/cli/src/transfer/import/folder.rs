@@ -1,23 +1,23 @@
 //! Finds the files of a folder, each of which is the scroll at its path, byte for byte.
 //!
-//! All files are read to check them. Small ones stay in memory, because opening them again would
-//! take longer than sending them.
+//! All files are read to check them, unless an earlier import has [checked](super::hashes) them.
+//! Small ones stay in memory, because opening them again would take longer than sending them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
-use ranch_api::secrets::Secrets;
-use ranch_http_client::api::{self, Attributes};
+use ranch_http_client::api::{self, Attributes, Hasher};
 use ranch_proto::Coordinate;
 use ranch_sync::names::{normalized, prefixes_of};
 
 use super::Totals;
 use super::filter::Filter;
-use super::find::FoundFiles;
+use super::find::{FoundFiles, Selection};
+use super::hashes::{Checked, Hashes};
 use super::source::{Input, Source, SourceFormat};
 use crate::error::CliError;
 use crate::transfer::export_record::Record;
@@ -43,15 +43,20 @@ pub struct FolderFile {
     pub at: Coordinate,
     path: PathBuf,
     /// The contents, if they are in memory.
-    kept: Option<(Bytes, Attributes)>,
+    kept: Option<Bytes>,
     /// The media type that an export has recorded.
-    media_type: Option<String>,
+    pub media_type: Option<String>,
+    /// The hash and the attributes at the time of the check.
+    pub hash: String,
+    pub attributes: Attributes,
+    /// See [`Hashes::key`].
+    key: Option<u64>,
 }
 
 impl FolderFile {
     pub fn payload(&self) -> Result<Payload, CliError> {
         let (source, attributes) = match self.kept.clone() {
-            Some((bytes, attributes)) => (bytes.into(), attributes),
+            Some(bytes) => (bytes.into(), self.attributes),
             None => read(&self.path).map_err(CliError::file("read", &self.path))?,
         };
         Ok(Payload { source, media_type: self.media_type.clone(), attributes })
@@ -85,9 +90,8 @@ impl Coverage {
 pub fn find(
     folder: &Path,
     entries: &[FolderEntry],
-    phext: Option<&str>,
     scope: Scope,
-    secrets: Option<&Secrets>,
+    Selection { phext, secrets, hashes, .. }: Selection<'_>,
 ) -> FoundFiles {
     let (mut found, mut files) = (FoundFiles::default(), BTreeMap::new());
     let record = Record::read(folder, phext, scope);
@@ -97,7 +101,8 @@ pub fn find(
         Ok(filter) => filter,
         Err(error) => return FoundFiles { problems: vec![error.to_string()], ..found },
     };
-    let checked = parallel::map(entries, |entry| check(entry, &record, &filter, &room));
+    let hashes = Hashes::read(hashes, folder);
+    let checked = parallel::map(entries, |entry| check(entry, &record, &filter, &hashes, &room));
     for (entry, checked) in entries.iter().zip(checked) {
         let shown = entry.path.display();
         if checked.is_err() {
@@ -119,6 +124,10 @@ pub fn find(
     }
     if !files.is_empty() {
         let totals = files.values().fold(Totals::default(), |sum, (_, one)| sum.plus(*one));
+        let remembered = files.values().filter_map(|(file, totals)| {
+            Some((file.key?, Checked(file.hash.clone(), totals.with_lost_text)))
+        });
+        hashes.replace(&remembered.collect::<HashMap<_, _>>(), totals);
         let files = files.into_values().map(|(file, _)| file).collect();
         let form =
             SourceFormat::Folder(TextFolder { root: folder.to_owned(), coverage, files, totals });
@@ -141,6 +150,7 @@ fn check(
     entry: &FolderEntry,
     record: &Record,
     filter: &Filter<'_>,
+    hashes: &Hashes,
     room: &AtomicUsize,
 ) -> Result<(FolderFile, Totals), Skip> {
     let other = |reason: &str| Err(Skip::Other(reason.to_owned()));
@@ -157,22 +167,33 @@ fn check(
         return other("not a regular file");
     }
     let problem = |error: io::Error| Skip::Problem(error.to_string());
-    if let Some(reason) = filter.objection(&entry.path, name).map_err(problem)? {
+    let metadata = entry.path.metadata().map_err(problem)?;
+    if let Some(reason) = filter.objection(name, &metadata) {
         return other(&reason);
+    }
+    let media_type = record.media_type(name).cloned();
+    let key = hashes.key(name, &metadata, filter.secrets_for(name).as_ref());
+    let file = |hash, attributes, kept| {
+        let (at, path) =
+            (record.scope.coordinate(name).map_err(Skip::Problem)?, entry.path.clone());
+        Ok(FolderFile { at, path, kept, media_type: media_type.clone(), hash, attributes, key })
+    };
+    if let Some(Checked(hash, with_lost_text)) = key.and_then(|key| hashes.get(key)).cloned() {
+        let totals = Totals { scrolls: 1, bytes: metadata.len(), with_lost_text, checksum: None };
+        return Ok((file(hash, Attributes::of_file(&metadata), None)?, totals));
     }
     let (source, attributes) = read(&entry.path).map_err(problem)?;
     if let Some(reason) = filter.finding(name, &source).map_err(problem)? {
         return other(&reason);
     }
-    let at = record.scope.coordinate(name).map_err(Skip::Problem)?;
+    let mut hashing = Hasher::default();
+    source.pieces().try_for_each(|piece| piece.map(|it| hashing.update(&it))).map_err(problem)?;
     let is_kept = |bytes: &&Bytes| {
         bytes.len() <= KEPT_FILE_BYTES_MAX
             && room.try_update(Relaxed, Relaxed, |room| room.checked_sub(bytes.len())).is_ok()
     };
-    let kept = source.in_memory().filter(is_kept).map(|bytes| (bytes.clone(), attributes));
-    let payload = Payload { source, media_type: record.media_type(name).cloned(), attributes };
-    let (totals, path) = (Totals::of(&payload), entry.path.clone());
-    Ok((FolderFile { at, path, kept, media_type: payload.media_type }, totals))
+    let file = file(hashing.finish(), attributes, source.in_memory().filter(is_kept).cloned())?;
+    Ok((file, Totals::of(&Payload { source, media_type, attributes })))
 }
 
 /// Reads a small file into memory, and opens a large one.
@@ -192,6 +213,10 @@ fn read(path: &Path) -> io::Result<(api::Source, Attributes)> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::time::Duration;
+
+    use ranch_api::secrets::Secrets;
+    use ranch_proto::api_key::Secret;
 
     use super::*;
 
@@ -211,7 +236,7 @@ mod tests {
             fs::write(path, bytes).unwrap();
         }
         let entries = text_folder::list(dir.path()).unwrap();
-        let found = find(dir.path(), &entries, None, Scope::new("notes", false), None);
+        let found = find(dir.path(), &entries, Scope::new("notes", false), Selection::default());
         let scrolls = found.sources[0].scrolls().unwrap().map(Result::unwrap);
         let mut scrolls: Vec<_> =
             scrolls.map(|scroll| (scroll.at.to_string(), scroll.bytes().to_vec())).collect();
@@ -220,5 +245,31 @@ mod tests {
         assert_eq!(scrolls, expected[..4]);
         assert!(found.problems.is_empty());
         assert!(matches!(&found.skipped[..], [only] if only.ends_with(".obsidian: hidden")));
+    }
+
+    #[test]
+    fn a_file_is_read_again_only_if_it_or_the_search_for_secrets_has_changed() {
+        let (dir, hashes) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let write = |name: &str, text: &str| {
+            let file = File::create(dir.path().join(name)).unwrap();
+            io::Write::write_all(&mut &file, text.as_bytes()).unwrap();
+            file.set_modified(std::time::UNIX_EPOCH + Duration::from_millis(1_500)).unwrap();
+        };
+        let read_files = |secrets: &Secrets| {
+            let (hashes, secrets) = (Some(hashes.path()), Some(secrets));
+            let (selection, entries) =
+                (Selection { hashes, secrets, ..<_>::default() }, text_folder::list(dir.path()));
+            let found = find(dir.path(), &entries.unwrap(), Scope::default(), selection);
+            let SourceFormat::Folder(folder) = &found.sources[0].form else { panic!() };
+            (folder.files.iter().filter(|it| it.kept.is_some()).count(), found.skipped.len())
+        };
+        (0..300).for_each(|number| write(&format!("{number}.md"), &format!("{number:040}")));
+        let none = Secrets::default();
+        assert_eq!(read_files(&none), (300, 0));
+        // A hash is remembered once the disk's clock has advanced.
+        assert!((0..10_000).any(|_| read_files(&none) == (0, 0)));
+        write("7.md", &"x".repeat(40));
+        assert_eq!(read_files(&none), (1, 0));
+        assert_eq!(read_files(&Secrets::knowing([Secret::new(format!("{:040}", 8))])), (299, 1));
     }
 }

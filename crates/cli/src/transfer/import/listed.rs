@@ -2,12 +2,11 @@
 
 use std::collections::HashMap;
 
-use ranch_api::list::EntryPage;
+use ranch_api::list::{Entry, EntryPage};
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{Metadata, PAGE, Page, SMALL_BYTES, Transfers};
-use ranch_proto::Pattern;
-use ranch_proto::coordinate::PATH_MARK;
 use ranch_proto::phext::DEFAULT_PHEXT;
+use ranch_proto::{Coordinate, Pattern};
 
 use super::source::{Scroll, Source, SourceFormat};
 
@@ -19,7 +18,9 @@ const LISTED_MIN: u64 = 1_000;
 #[derive(Default)]
 pub struct Listed {
     phext: String,
-    versions: HashMap<String, Metadata>,
+    versions: HashMap<String, Entry>,
+    /// Whether these are all scrolls that the source may have.
+    is_complete: bool,
     /// The coordinates of the large scrolls, by their hashes.
     large: HashMap<String, String>,
 }
@@ -32,10 +33,8 @@ impl Listed {
         count: u64,
     ) -> Result<Self, ClientError> {
         let pattern = match &source.form {
-            SourceFormat::Folder(folder) if !folder.coverage.scope.below().is_empty() => {
-                Pattern::parse(&format!("{PATH_MARK}{}", folder.coverage.scope.below())).ok()
-            }
-            SourceFormat::Folder(_) | SourceFormat::Lines => Pattern::parse("*").ok(),
+            SourceFormat::Folder(folder) => Some(folder.coverage.scope.pattern()),
+            SourceFormat::Lines => Some(Pattern::ALL),
             // The checksum compares phext text, and one scroll is compared by itself.
             SourceFormat::Phext | SourceFormat::Text(_) => None,
         };
@@ -56,19 +55,23 @@ impl Listed {
                 if let Some(hash) = entry.hash.clone().filter(|_| entry.size > SMALL_BYTES) {
                     listed.large.insert(hash, entry.coordinate.clone());
                 }
-                let version = Metadata::from(&entry);
-                listed.versions.insert(entry.coordinate, version);
+                listed.versions.insert(entry.coordinate.clone(), entry);
             }
             left = if next.is_some() { left - page.limit } else { 0 };
-            after = next;
+            (listed.is_complete, after) = (next.is_none(), next);
         }
         Ok(listed)
     }
 
-    /// The version that was listed at the address of a scroll.
-    pub fn at(&self, scroll: &Scroll) -> Option<&Metadata> {
-        let may_have = !self.versions.is_empty() && *scroll.phext == *self.phext;
-        may_have.then(|| self.versions.get(&scroll.at.to_string()))?
+    /// The version that was listed at an address.
+    pub fn at(&self, phext: &str, at: &Coordinate) -> Option<Metadata> {
+        let may_have = !self.versions.is_empty() && phext == self.phext;
+        may_have.then(|| self.versions.get(&at.to_string()).map(Metadata::from))?
+    }
+
+    /// The listed scrolls, if they are complete.
+    pub fn into_entries(self) -> Option<Vec<Entry>> {
+        self.is_complete.then(|| self.versions.into_values().collect())
     }
 
     /// A large scroll with this hash in the phext of `scroll`.

@@ -20,13 +20,14 @@ use ranch_proto::Coordinate;
 use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
 
+use super::folder::FolderFile;
 use super::installation::{Installation, TenantData};
 use super::listed::Listed;
 use super::reconcile::{self, Differences, FileContents};
 use super::report::{NewKey, Report};
 use super::source::{Source, SourceFormat};
 use super::targets::Target;
-use super::upload::{Outcome, Upload};
+use super::upload::{self, Outcome, Upload};
 use super::{ImportError, Policy, Problem, Totals, exported};
 use crate::error::CliError;
 use crate::output;
@@ -278,6 +279,14 @@ impl<'a> Migration<'a> {
         if is_limited || !policy.dry_run {
             record = exported::find_record(source, &scrolls, is_limited).await?;
         }
+        let transfers = &Transfers { client: scrolls, file_max_bytes: self.file_max_bytes };
+        let mut listed = Listed::of(transfers, source, extent.scrolls).await?;
+        let mut source = source.clone();
+        // The record of an export needs the contents of each file.
+        if record.is_none() && !skip_same(&mut source, &mut listed, policy, phexts, bar) {
+            return Ok(());
+        }
+        let (source, listed) = (&source, &listed);
         let (mut in_step, mut unchanged) = (Vec::new(), 0_u64);
         let (mut refused, mut kept, counts) = (Vec::new(), Vec::new(), &mut *self.report);
         let done = |scroll: super::source::Scroll, found: &Fingerprint, outcome| {
@@ -316,8 +325,6 @@ impl<'a> Migration<'a> {
         };
         let (replace, dry_run) = (policy.overwrites(), policy.dry_run);
         let exported = record.as_ref().filter(|_| is_limited);
-        let transfers = &Transfers { client: scrolls, file_max_bytes: self.file_max_bytes };
-        let listed = &Listed::of(transfers, source, extent.scrolls).await?;
         let upload = Upload { transfers, listed, source, bar, replace, dry_run, exported };
         upload.run(self.in_flight, done).await?;
         if !refused.is_empty() {
@@ -332,6 +339,12 @@ impl<'a> Migration<'a> {
             exported::store(record);
         }
         self.exported = record.filter(|_| is_limited);
+        self.report_kept(name, unchanged, &kept);
+        Ok(())
+    }
+
+    /// Reports the files that were skipped as unchanged, and the scrolls that were not replaced.
+    fn report_kept(&mut self, name: &str, unchanged: u64, kept: &[Coordinate]) {
         if let Some(record) = &self.exported {
             if unchanged > 0 {
                 output::notice(&format!(
@@ -353,7 +366,6 @@ impl<'a> Migration<'a> {
                 counted_as(kept.len(), "scroll has", "scrolls have")
             ));
         }
-        Ok(())
     }
 
     /// Checks that the ranch lists all stored scrolls, and reports or deletes those that the files
@@ -461,6 +473,31 @@ impl<'a> Migration<'a> {
         self.report.deleted += count as u64;
         Ok(entries.len() - count)
     }
+}
+
+/// Takes the files out of a folder that equal their listed scrolls. Returns whether the source has
+/// anything left to upload.
+fn skip_same(
+    source: &mut Source,
+    listed: &mut Listed,
+    policy: Policy,
+    phexts: &mut BTreeMap<Arc<str>, FileContents>,
+    bar: &ProgressBar,
+) -> bool {
+    let SourceFormat::Folder(folder) = &mut source.form else { return true };
+    let phext = source.phext.as_deref().unwrap_or(DEFAULT_PHEXT);
+    let contents = phexts.entry(phext.into()).or_default();
+    let is_same = |file: &mut FolderFile| {
+        listed.at(phext, &file.at).is_some_and(|it| upload::is_same(file, &it, policy.overwrites()))
+    };
+    for file in folder.files.extract_if(.., is_same) {
+        contents.add(&file.at, !policy.dry_run);
+        bar.inc(1);
+    }
+    if folder.files.is_empty() {
+        contents.listing = std::mem::take(listed).into_entries();
+    }
+    !folder.files.is_empty()
 }
 
 /// Finds the phexts that a tenant's files describe completely, either only the numeric coordinates

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{Action, Entry, Op, PhextClient};
-use ranch_proto::Coordinate;
+use ranch_proto::{Coordinate, Pattern};
 
 use super::folder::Coverage;
 
@@ -29,6 +29,8 @@ pub struct FileContents {
     pub named: bool,
     /// If the files are a folder of texts, the scrolls that it describes.
     pub folder: Option<Coverage>,
+    /// The folder's scrolls, if the import has listed them and has written nothing since.
+    pub listing: Option<Vec<Entry>>,
     /// Whether the ranch has rejected a scroll. That scroll may be the replacement for one that the
     /// files lack.
     pub has_refused: bool,
@@ -71,11 +73,18 @@ impl FileContents {
     /// # Errors
     /// When the phext cannot be listed.
     pub async fn compare(mut self, scrolls: &PhextClient) -> Result<Differences, ClientError> {
+        if let Some(listing) = self.listing.take() {
+            for entry in listing {
+                self.listed(entry);
+            }
+            return Ok(self.differences());
+        }
+        let pattern = self.folder.as_ref().map_or(Pattern::ALL, |folder| folder.scope.pattern());
         let last_numeric = LAST_NUMERIC.to_key();
         let has_numeric = self.scrolls.keys().next().is_some_and(|first| *first <= last_numeric);
         let mut after = (!self.numeric && !has_numeric).then(|| LAST_NUMERIC.to_string());
         loop {
-            let page = scrolls.entries(after.as_deref(), None).await?;
+            let page = scrolls.matching_entries(&pattern, after.as_deref(), None).await?;
             page.results.into_iter().for_each(|entry| self.listed(entry));
             after = page.next;
             if after.is_none() {

@@ -18,6 +18,7 @@ use ranch_sync::plan::Step;
 use tokio::sync::Semaphore;
 
 use super::ImportError;
+use super::folder::FolderFile;
 use super::listed::Listed;
 use super::source::{Scroll, Source};
 use crate::error::CliError;
@@ -183,7 +184,7 @@ impl Upload<'_> {
             listed.hash.as_ref().is_some_and(|hash| *hash == contents.hash())
                 && self.has_same_metadata(&scroll.payload, listed)
         };
-        let outcome = match self.listed.at(&scroll) {
+        let outcome = match &self.listed.at(&scroll.phext, &scroll.at) {
             _ if self.exported.is_some_and(|it| it.is_unchanged(&scroll.at, &contents)) => {
                 Outcome::Unchanged
             }
@@ -316,15 +317,29 @@ impl Upload<'_> {
         wanted == found || (!self.replace && self.source.is_folder() && wanted.decoded() == *found)
     }
 
-    /// Another time of modification alone is no difference, because copying a file changes it.
     fn has_same_metadata(&self, wanted: &Payload, found: &Metadata) -> bool {
-        let is_executable = found.attributes.executable == Some(true);
-        // An upload that replaces texts also removes their expiry, and sets the executable bit.
-        let would_change = found.ttl_s.is_some()
-            || wanted.attributes.executable.is_some_and(|wanted| wanted != is_executable);
-        (wanted.media_type.is_none() || wanted.media_type == found.media_type)
-            && !(self.replace && would_change)
+        has_metadata(found, wanted.media_type.as_ref(), wanted.attributes, self.replace)
     }
+}
+
+/// Whether a listed scroll equals a folder's file, which then need not be read.
+pub fn is_same(file: &FolderFile, listed: &Metadata, replace: bool) -> bool {
+    listed.hash.as_ref() == Some(&file.hash)
+        && has_metadata(listed, file.media_type.as_ref(), file.attributes, replace)
+}
+
+/// Another time of modification alone is no difference, because copying a file changes it.
+fn has_metadata(
+    found: &Metadata,
+    media_type: Option<&String>,
+    wanted: Attributes,
+    replace: bool,
+) -> bool {
+    let is_executable = found.attributes.executable == Some(true);
+    // An upload that replaces texts also removes their expiry, and sets the executable bit.
+    let would_change =
+        found.ttl_s.is_some() || wanted.executable.is_some_and(|wanted| wanted != is_executable);
+    (media_type.is_none() || media_type == found.media_type.as_ref()) && !(replace && would_change)
 }
 
 #[cfg(test)]
