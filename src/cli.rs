@@ -48,8 +48,10 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         variables::warn_of_misspelt(&parser);
     }
     let words: Vec<_> = std::env::args_os().collect();
-    let arguments =
-        arguments::parse(&help::grouped(parser), &words).unwrap_or_else(|error| error.exit());
+    // Rendering the list of commands would slow down every command.
+    let names_command = words.get(1).is_some_and(|word| parser.find_subcommand(word).is_some());
+    let parser = if names_command { parser } else { help::grouped(parser) };
+    let arguments = arguments::parse(&parser, &words).unwrap_or_else(|error| error.exit());
     output::set_json(arguments::asks_for_json(&arguments));
     let command = Cli::from_arg_matches(&arguments).unwrap_or_else(|error| error.exit()).command;
     let needs_output = command.needs_output();
