@@ -9,6 +9,7 @@ use utoipa::openapi::header::HeaderBuilder;
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::response::{ResponseBuilder, ResponsesBuilder};
+use utoipa::openapi::schema::{ObjectBuilder, SchemaType};
 use utoipa::openapi::security::{
     ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme,
 };
@@ -19,8 +20,8 @@ use utoipa::openapi::{
 
 use crate::core::describe::schema::Derived;
 use crate::core::describe::{
-    Description, IDEMPOTENCY_KEY, OBJECT, Parameter, ParameterLocation, Reply, SCROLL, header,
-    reply,
+    Description, IDEMPOTENCY_KEY, OBJECT, Parameter, ParameterLocation, Reply, SCROLL,
+    TEXT_OR_JSON, header, reply,
 };
 use crate::core::error::Problem;
 use crate::front::admin::tenants::show::TenantInfo;
@@ -147,9 +148,11 @@ fn operation_of(operation: &Operation<'_>) -> utoipa::openapi::path::Operation {
         let content = ContentBuilder::new().schema(Some(schema(body.schema))).build();
         let mut described = RequestBodyBuilder::new().content(body.content_type, content);
         if body.content_type == SCROLL.content_type {
-            // Some client generators omit operations whose only body is text.
+            // Some client generators omit operations whose only body is text. Others take the first
+            // form, in alphabetical order, and treat a string for a binary body as a file name.
+            let any = ContentBuilder::new().schema(Some(schema(body.schema))).build();
             let bytes = ContentBuilder::new().schema(Some(schema(UTF8_BYTES))).build();
-            described = described.content("application/octet-stream", bytes);
+            described = described.content("*/*", any).content("application/octet-stream", bytes);
         }
         built = built.request_body(Some(described.required(Some(required)).build()));
     }
@@ -170,7 +173,7 @@ fn operation_of(operation: &Operation<'_>) -> utoipa::openapi::path::Operation {
         responses = responses.response(reply.status.to_string(), response.build());
     }
     let problem = RefOr::Ref(utoipa::openapi::Ref::from_schema_name("Problem"));
-    let plain = ContentBuilder::new().schema(Some(schema(r#"{"type":"string"}"#)));
+    let plain = ContentBuilder::new().schema(Some(schema(TEXT_OR_JSON)));
     let refused = ResponseBuilder::new()
         .description(REFUSED)
         .content("text/plain", plain.build())
@@ -193,16 +196,18 @@ fn parameter(parameter: &Parameter) -> utoipa::openapi::path::Parameter {
         .build()
 }
 
+/// Generated clients ask for JSON if a response has that form, but decode it by the first schema.
 fn response(reply: &Reply) -> ResponseBuilder {
-    let mut built = ResponseBuilder::new().description(reply.about);
-    for (content_type, form) in reply.content {
-        let content = ContentBuilder::new().schema(Some(schema(form))).build();
-        built = built.content(*content_type, content);
-    }
+    let written = reply.content.iter().map(|(content_type, form)| {
+        (*content_type, ContentBuilder::new().schema(Some(schema(form))).build())
+    });
+    let mut forms: Vec<_> = written.collect();
     if let Some(json) = reply.json {
-        built = built.content("application/json", json_content(json));
+        let admits_json = reply.content.iter().any(|(_, form)| *form == TEXT_OR_JSON);
+        forms.insert(usize::from(admits_json), ("application/json", json_content(json)));
     }
-    built
+    let built = ResponseBuilder::new().description(reply.about);
+    forms.into_iter().fold(built, |built, (content_type, form)| built.content(content_type, form))
 }
 
 fn json_content(json: Derived) -> Content {
@@ -217,6 +222,9 @@ fn derived(schema: serde_json::Value) -> RefOr<Schema> {
 /// Parses a description's schema. This cannot fail at run time, because the tests parse all of
 /// them.
 fn schema(text: &str) -> RefOr<Schema> {
+    if text == TEXT_OR_JSON {
+        return ObjectBuilder::new().schema_type(SchemaType::AnyValue).into();
+    }
     serde_json::from_str(text).unwrap_or_default()
 }
 

@@ -63,6 +63,8 @@ def test_scrolls_are_written_and_read(phext: str) -> None:
     assert call("post_insert", p=phext, c=path, body=body(" 🌾")) == "Inserted 5 bytes"
     assert call("get_read_c", path, p=phext) == "hay 🌾"
     assert [hit.coordinate for hit in call("get_search", p=phext, q="hay").results] == [path]
+    assert [it.coordinate for it in call("get_list", p=phext).results] == [path]
+    assert phext in [it.p for it in call("get_phexts").results]
     assert call("delete_delete_c", path, p=phext) == "Removed 8 bytes"
 
 

@@ -70,6 +70,9 @@ pub const NUMBER: &str = r#"{"type":"integer","minimum":0}"#;
 pub const BINARY: &str = r#"{"type":"string","format":"binary"}"#;
 /// JSON whose members depend on the request.
 pub const OBJECT: &str = r#"{"type":"object"}"#;
+/// The text of a response that is JSON for other requests. Generated clients decode every form
+/// of a response by the first schema, so this one admits both.
+pub const TEXT_OR_JSON: &str = "{}";
 pub const FLAG: &str = r#"{"type":"boolean"}"#;
 const COORDINATE: &str = r#"{"type":"string","examples":["1.1.1/1.1.1/1.1.1","notes/todo"]}"#;
 const CONSISTENCY: &str = r#"{"type": "string", "enum":["linearizable","stale"]}"#;
@@ -97,6 +100,11 @@ pub const S: Parameter = query("s", STRING, "The text, if there is no body.");
 /// How fresh a read must be.
 pub const STALE: Parameter =
     query("consistency", CONSISTENCY, "`stale` may be answered by any replica.");
+/// For a list that is text by default. Many generated clients send `Accept` only as a parameter.
+pub const ACCEPT_JSON: Parameter = Parameter {
+    schema: r#"{"type":"string","default":"application/json"}"#,
+    ..header("Accept", "Send `application/json` for JSON. Without this header, the list is text.")
+};
 /// Prevents a retry from being applied twice.
 pub const IDEMPOTENCY_KEY: Parameter =
     header("Idempotency-Key", "Makes a retry of this write apply once.");
@@ -132,6 +140,11 @@ pub const fn json<T: ToSchema>(status: u16, about: &'static str) -> Reply {
 
 pub const fn text(about: &'static str) -> Reply {
     reply(200, &[("text/plain", STRING)], about)
+}
+
+/// A response that is text, unless a parameter makes it the JSON of `T`.
+pub const fn text_or_json<T: ToSchema>(about: &'static str) -> Reply {
+    reply(200, &[("text/plain", TEXT_OR_JSON)], about).or_json::<T>()
 }
 
 pub const fn reply(

@@ -28,7 +28,7 @@ use ranch_proto::schema::Scroll;
 use crate::core::auth::Caller;
 use crate::core::describe::{
     AT, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
-    IF_UNMODIFIED_SINCE, P, S, SCROLL, STALE, query, reply, text,
+    IF_UNMODIFIED_SINCE, P, S, SCROLL, STALE, query, reply, text, text_or_json,
 };
 use crate::core::error::ApiError;
 use crate::core::request::call::Call;
@@ -163,7 +163,7 @@ pub const WRITE: Description = Description::new(
 pub const DELETE: Description = Description::new(
     "Delete a scroll, or all that match a pattern",
     &[AT, P, RECURSIVE, DRY_RUN, PROGRESS, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH],
-    &[text("`Removed N bytes`; JSON if recursive.").or_json::<RangeReport>(), CONTINUES],
+    &[text_or_json::<RangeReport>("`Removed N bytes`; JSON if recursive."), CONTINUES],
 );
 
 pub const RESTORE: Description = Description::new(
@@ -185,5 +185,5 @@ pub const RESTORE: Description = Description::new(
         IF_MATCH,
         IF_NONE_MATCH,
     ],
-    &[text("`Restored N bytes`; JSON if recursive.").or_json::<RangeReport>(), CONTINUES],
+    &[text_or_json::<RangeReport>("`Restored N bytes`; JSON if recursive."), CONTINUES],
 );

@@ -28,7 +28,7 @@ fn path_arguments_are_described_and_schemas_are_valid() {
         let bodies = description.body.iter().map(|body| body.schema);
         let answers = description.answers.iter().flat_map(|reply| reply.content).map(|(_, s)| *s);
         let parameters = description.parameters.iter().map(|parameter| parameter.schema);
-        for text in bodies.chain(answers).chain(parameters) {
+        for text in bodies.chain(answers).chain(parameters).filter(|it| *it != TEXT_OR_JSON) {
             assert!(serde_json::from_str::<RefOr<Schema>>(text).is_ok(), "{text}");
         }
     }

@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 
 use crate::core::auth::Caller;
 use crate::core::describe::{
-    Description, FLAG, NUMBER, P, Parameter, Reply, STALE, STRING, argument, query, text,
+    ACCEPT_JSON, Description, FLAG, NUMBER, P, Parameter, Reply, STALE, STRING, argument, query,
+    text,
 };
 use crate::core::error::ApiError;
 use crate::core::forward::ForwardError;
@@ -220,12 +221,12 @@ const PREFIX: Parameter =
 
 pub const ALL: Description = Description::new(
     "List all coordinates",
-    &[P, LONG, HASHES, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
+    &[P, LONG, HASHES, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE, ACCEPT_JSON],
     LISTED,
 );
 
 pub const MATCHING: Description = Description::new(
     "List the coordinates that match a pattern",
-    &[PREFIX, P, LONG, HASHES, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE],
+    &[PREFIX, P, LONG, HASHES, GROUP, LIMIT, AFTER, AS_OF, DELETED, STALE, ACCEPT_JSON],
     LISTED,
 );

@@ -95,6 +95,7 @@ pub const LIST: Description = Description::new(
         parameter("after", describe::STRING, "Continue after this name."),
         past::AS_OF,
         STALE,
+        describe::ACCEPT_JSON,
     ],
     &[text("One name a line, or JSON if requested.").or_json::<PhextList>()],
 );

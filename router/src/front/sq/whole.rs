@@ -189,7 +189,7 @@ pub const TOC: Description = Description::new(
     ],
     &[reply(
         200,
-        &[("text/plain", describe::STRING), ("application/json", describe::OBJECT)],
+        &[("text/plain", describe::TEXT_OR_JSON), ("application/json", describe::OBJECT)],
         "`* C: first line`; JSON with a mode other than `full`.",
     )],
 );
