@@ -29,6 +29,8 @@ const HELD_COMMANDS_MAX: u64 = 64;
 /// Maximum time for which an entry in flight holds small commands. Slower entries overlap. This is
 /// a little more than the usual period of CPU limits.
 const HOLD_TIME_MAX: Duration = Duration::from_millis(120);
+/// Maximum extension of the hold. A longer one would waste the time in which a throttled node runs.
+const EXTENSION_MAX: Duration = Duration::from_millis(8);
 /// Minimum duration of an entry that extends the hold. After a faster one, the machines keep up.
 const SLOW_ENTRY_MIN: Duration = Duration::from_millis(2);
 /// Small commands that one tenant must send before another tenant's command may end a hold. This
@@ -274,7 +276,7 @@ impl<T> CommandQueue<T> {
         if is_last && is_busy && !self.pipeline.is_distant() {
             self.wanted_commands =
                 HELD_COMMANDS_MAX.min(self.small.waiting.size() + entry.commands as u64);
-            self.hold_end = Some(now + took.min(HOLD_TIME_MAX) / 2);
+            self.hold_end = Some(now + EXTENSION_MAX.min(took / 2));
         }
     }
 
@@ -400,7 +402,7 @@ mod tests {
             let (queue, now) = queue_after_entry(commands, Duration::from_millis(took_ms));
             queue.held_until().map(|end| end - now)
         };
-        let expected = [Some(Duration::from_millis(3)), Some(HOLD_TIME_MAX / 2), None, None];
+        let expected = [Some(Duration::from_millis(3)), Some(EXTENSION_MAX), None, None];
         assert_eq!([(8, 6), (8, 500), (8, 1), (2, 5)].map(wait), expected);
 
         let (mut queue, _) = queue_after_entry(8, SLOW_ENTRY_MIN);

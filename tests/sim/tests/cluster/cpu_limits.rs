@@ -60,6 +60,7 @@ fn throttled_neighbours_stay_near_and_share_large_entries() {
         assert!(trips.len() == 2 && are_near, "{trips:?}");
         assert_eq!(ranch.logged("a message is compressed"), 0);
         let entries = (last_index().await - before) as usize;
-        assert!(WRITES / entries > CLIENTS * 2 / 3, "the writes took {entries} entries");
+        // The clients form two groups that take turns.
+        assert!(WRITES / entries > CLIENTS * 2 / 5, "the writes took {entries} entries");
     });
 }
