@@ -118,6 +118,13 @@ def test_a_watch_continues_a_snapshot(ranch: Ranch, monkeypatch: pytest.MonkeyPa
     ]
 
 
+def test_a_snapshot_of_all_phexts_is_refused(ranch: Ranch) -> None:
+    with pytest.raises(ValueError, match="one phext"):
+        ranch.snapshot(phext="*")
+    with Ranch(phext="*") as everywhere, pytest.raises(ValueError, match="one phext"):
+        everywhere.snapshot()
+
+
 def test_a_snapshot_needs_no_history() -> None:
     entry = {"coordinate": "a", "size": 3, "revision": 8, "modified": "2026-01-02T03:04:05Z"}
     with (

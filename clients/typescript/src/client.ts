@@ -407,10 +407,15 @@ export class Ranch {
   /**
    * Lists scrolls at one `revision`. A watch `since` that revision misses no later change. If the
    * history cannot keep what is replaced meanwhile, entries may be newer than the revision, and the
-   * watch repeats these changes. The arguments are those of `list`.
+   * watch repeats these changes. The arguments are those of `list`, but the phext cannot be `*`. As in
+   * any list of the past, entries may lack `ttlS` and `hash`.
    */
   async snapshot(pattern = '', options: Options & { texts?: boolean } = {}): Promise<Snapshot> {
     checkOptions(options, [...COMMON, 'texts']);
+    // The list would be that of a phext named `*`, whereas its watch would cover all phexts.
+    if (this.#p(options) === '*') {
+      throw new TypeError('a snapshot covers one phext: name it, or watch all with `since: 0`');
+    }
     // A poll without a start has no changes.
     const poll = this.#watchRequest(pattern, options, { wait: 0 });
     const answer = await this.#transport.success(poll, options.signal);

@@ -113,6 +113,11 @@ test('a watch continues a snapshot', async (t) => {
   await watch.return(undefined);
 });
 
+test('a snapshot of all phexts is refused', async () => {
+  await assert.rejects(ranch.snapshot('', { phext: '*' }), /one phext/);
+  await assert.rejects(new Ranch({ phext: '*' }).snapshot(), /one phext/);
+});
+
 test('a snapshot needs no history', async () => {
   const entry = { coordinate: 'a', size: 3, revision: 8, modified: '2026-01-02T03:04:05Z' };
   const replies = [

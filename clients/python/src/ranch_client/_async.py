@@ -72,7 +72,7 @@ class AsyncRanch:
     direction, in seconds.
 
     A change with the same `idempotency_key` applies only once, even if another process repeats it.
-    For at least ten minutes, a repetition gets the first result.
+    For at least ten minutes, a repetition gets the first result. A refused change runs again.
 
     A client can be used after a `fork`, and can be pickled with its key. Each process then opens
     its own connections.
@@ -353,7 +353,8 @@ class AsyncRanch:
         """List scrolls at one `revision`. A watch `since` that revision misses no later change.
 
         If the history cannot keep what is replaced meanwhile, entries may be newer than the
-        revision, and the watch repeats these changes. The arguments are those of `list`.
+        revision, and the watch repeats these changes. The arguments are those of `list`, but the
+        phext cannot be `*`. As in any list of the past, entries may lack `ttl_s` and `hash`.
         """
         return await self._run(_listings.snapshot(self._operations, pattern, phext, texts=texts))
 
