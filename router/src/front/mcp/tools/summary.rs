@@ -1,6 +1,8 @@
 //! Describes a scroll in a list. Its header has the first line. The text is read only if that line
 //! is blank, begins front matter, or contains bare CR line ends.
 
+use std::borrow::Cow;
+
 use ranch_front_matter::{Note, Value, properties};
 use ranch_proto::schema::{GetScroll, Scroll};
 
@@ -55,7 +57,10 @@ impl Summary {
                 None => source.part(phext, scroll, 0).await?.unwrap_or_default(),
             };
             let beginning = &text[..text.len().min(TEXT_BYTES_MAX)];
-            summaries.push(Self::of_text(&with_line_feeds(&String::from_utf8_lossy(beginning))));
+            // The lossy conversion is slow, and needed only if the cut has split a character.
+            let beginning = str::from_utf8(beginning)
+                .map_or_else(|_| String::from_utf8_lossy(beginning), Cow::Borrowed);
+            summaries.push(Self::of_text(&with_line_feeds(&beginning)));
         }
         Ok(summaries)
     }
@@ -63,7 +68,10 @@ impl Summary {
     fn of_text(text: &str) -> Self {
         let Note { yaml, body, .. } = Note::split(text.trim_start_matches(BYTE_ORDER_MARK));
         let line = body.lines().find(|line| has_content(line)).unwrap_or_default();
-        let all = properties(&yaml[..yaml.floor_char_boundary(YAML_BYTES_MAX)]).unwrap_or_default();
+        let yaml = &yaml[..yaml.floor_char_boundary(YAML_BYTES_MAX)];
+        // Parsing costs more than all else in a list, and most notes have no such property.
+        let may_have_title = yaml.as_bytes().windows(5).any(|it| it.eq_ignore_ascii_case(b"title"));
+        let all = properties(if may_have_title { yaml } else { "" }).unwrap_or_default();
         let title =
             match all.iter().find(|it| it.name.eq_ignore_ascii_case("title")).map(|it| &it.value) {
                 Some(Value::Text(title)) if !title.is_empty() => Some(short(title).to_owned()),
