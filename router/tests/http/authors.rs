@@ -330,7 +330,8 @@ async fn a_note_returns_from_several_moves_and_keeps_its_authors() {
         (&anna, "POST move?from=a.md&to=b.md"),
         (&bob, "PUT write/b.md anna\n\nbob\n\nthree\n"),
         (&anna, "POST move?from=b.md&to=c.md"),
-        (&anna, "PUT write/c.md anna\n\nbob\n\nanna\n"),
+        (&will, "POST insert?c=c.md \nwill\n"),
+        (&anna, "PUT write/c.md anna\n\nbob\n\nanna\n\nwill\n"),
         (&anna, "POST move?from=other.md&to=conflict.md"),
         (&anna, "PUT write/conflict.md anna"),
         (&will, "PUT write/conflict.md will"),
@@ -338,10 +339,12 @@ async fn a_note_returns_from_several_moves_and_keeps_its_authors() {
         succeed(client, request).await;
     }
     for (query, scrolls, kept, [name, text]) in [
-        ("c.md?by=Anna", 0, 1, ["c.md", "anna\n\nbob\n\nanna\n"]),
-        ("*?by=Anna", 4, 1, ["a.md", "one\n\nbob\n\nthree\n"]),
+        ("c.md?by=Anna&dry_run=true", 1, 1, ["c.md", "anna\n\nbob\n\nanna\n\nwill\n"]),
+        // Each undo goes back to the previous address at which the note was edited.
+        ("*?by=Anna", 4, 3, ["b.md", "anna\n\nbob\n\nthree\n\nwill\n"]),
+        ("*?by=Anna", 2, 1, ["a.md", "one\n\nbob\n\nthree\n\nwill\n"]),
         ("*?by=Anna", 0, 1, ["other.md", "will"]),
-        ("*?by=bob", 1, 0, ["a.md", "one\n\ntwo\n\nthree\n"]),
+        ("*?by=bob", 1, 0, ["a.md", "one\n\ntwo\n\nthree\n\nwill\n"]),
     ] {
         let report =
             succeed(&will, &format!("POST restore/{query}&recursive=true&at=2")).await.json();
@@ -350,6 +353,9 @@ async fn a_note_returns_from_several_moves_and_keeps_its_authors() {
         send(&will, &format!("GET read/{name}")).await.is(200, text);
         assert_eq!(notes(&will).await.len(), 2);
     }
+    succeed(&anna, "POST move?from=a.md&to=d.md").await;
+    succeed(&will, "POST restore/*?by=Anna&recursive=true&at=2").await;
+    assert_eq!(notes(&will).await.len(), 2, "the undo has duplicated a scroll");
     succeed(&will, "DELETE history/other.md").await;
-    assert_eq!(send(&will, "GET read/conflict.md?at=13").await.status, 410);
+    assert_eq!(send(&will, "GET read/conflict.md?at=14").await.status, 410);
 }

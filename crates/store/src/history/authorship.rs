@@ -72,7 +72,8 @@ pub(crate) struct Contribution {
 pub(crate) struct Undo {
     pub(crate) version: Option<Version>,
     /// For a version from before a move: its header key, and the move to the present address. For
-    /// one from the end of a journey: its header key, and the version that had moved away.
+    /// one from the end of a journey: its header key, and the version that had moved away. For
+    /// the deletion at that end: the revision to whose state it returns.
     pub(crate) carried: Option<(Vec<u8>, u64)>,
     /// These replace the version's deadline and text, if they contain the author's earlier changes.
     pub(crate) expires_ms: Option<u64>,
@@ -347,7 +348,8 @@ impl Authorship<'_> {
                         work.stage = work.stage.max(Stage::Moved);
                         work.moved_at.get_or_insert(revision);
                     }
-                    work.returns_to = is_return.then_some(details.reverts_to).or(work.returns_to);
+                    let returns_to = is_return.then_some(details.reverts_to);
+                    work.returns_to = returns_to.into_iter().chain(work.returns_to).min();
                     found = Some((key, origin.revision));
                     return Ok(false);
                 }

@@ -3,21 +3,26 @@
 //! The undo deletes the scroll, and writes its text to the original address without the author's
 //! edits. Both addresses find the same journey, also after the undo has changed one of them. So the
 //! edits of others are neither lost nor doubled.
+//!
+//! A journey passes no other address at which the scroll was edited. The undo would leave no trace
+//! there, so a later one would bring that version back.
 
 use ranch_proto::schema::{Cause, ChangeDetails, FolderMove, Obstacle};
 
-use super::{Authorship, Contribution, Work, is_cancelled};
+use super::{Authorship, Contribution, Undo, Work, is_cancelled};
 use crate::error::StateError;
 use crate::history::past::{Address, Version};
 
 /// Maximum moves of a journey.
 const MOVES_MAX: usize = 8;
 
-/// The author's moves of a scroll that somebody else has edited after the first one.
+/// The author's moves of a scroll that somebody else has edited after the last one.
 pub(super) struct Journey {
     /// The header key of the last address, and the scroll's last version there.
     pub(super) end: Vec<u8>,
     version: Version,
+    /// The revision at which it has arrived there.
+    arrival: u64,
     /// The header key of the original address, and the revision of its version that has moved away.
     pub(super) home: Vec<u8>,
     pub(super) left: u64,
@@ -35,6 +40,8 @@ struct Event {
     is_departure: bool,
     /// Whether somebody else's edit follows.
     is_edited: bool,
+    /// The last return that follows: its revision, and that of the version which had moved away.
+    returned: Option<(u64, u64)>,
 }
 
 /// Whether a change has written a scroll at the end of its journey to its original address.
@@ -52,7 +59,10 @@ impl Authorship<'_> {
         read_bytes: &mut u64,
     ) -> Result<Contribution, StateError> {
         if at.key != journey.home {
-            return Ok(Contribution { undone: Some(<_>::default()), ..Contribution::default() });
+            // The deletion cancels the whole stay, even if the scroll was away in between.
+            let carried = Some((at.key.to_vec(), journey.arrival - 1));
+            let undone = Some(Undo { carried, ..Undo::default() });
+            return Ok(Contribution { undone, ..Contribution::default() });
         }
         let (end, last) = (self.address(&journey.end)?, journey.version);
         let mut work = Work { returns_to: Some(journey.left), ..Work::default() };
@@ -78,6 +88,7 @@ impl Authorship<'_> {
         let (mut home, mut left, mut moves) = (end.clone(), version.info().revision, Vec::new());
         while let event = self.last_event(&self.address(&home)?, left)?
             && let Some(origin) = event.details.origin.as_ref().filter(|_| event.is_arrival)
+            && event.is_edited == moves.is_empty()
         {
             let source = past.changes.header_key(&origin.phext, &origin.coordinate);
             if moves.len() == MOVES_MAX || !past.is_in_scope(&source)? {
@@ -86,8 +97,7 @@ impl Authorship<'_> {
             left = origin.revision;
             moves.push((std::mem::replace(&mut home, source.clone()), source, event));
         }
-        if !moves.iter().any(|(.., event)| event.is_edited)
-            || !moves.iter().any(|(target, source, _)| target == at.key || source == at.key)
+        if !moves.iter().any(|(target, source, _)| target == at.key || source == at.key)
             // A numeric coordinate cannot take a file.
             || (past.coordinate(&home)?.is_numeric() && !past.coordinate(&end)?.is_numeric())
             || !self.is_selected(&self.address(&home)?)?
@@ -102,9 +112,8 @@ impl Authorship<'_> {
             let was_unused = earlier.runs.is_empty()
                 && past.exact_version_at(&target, arrival.revision - 1)?.is_none();
             let is_vacant = source.header.is_none() && last.revision == arrival.revision + 1;
-            let has_returned = is_return(&last.details)
-                && last.details.reverts_to == left
-                && last.revision > version.info().revision;
+            let has_returned =
+                last.returned.is_some_and(|it| it.0 > version.info().revision && it.1 == left);
             if !was_unused || !(is_vacant || has_returned) {
                 return Ok(None);
             }
@@ -112,7 +121,7 @@ impl Authorship<'_> {
         let folders = |event: Option<&(_, _, Event)>| event?.2.details.folder_move.clone();
         let folders = folders(moves.last()).zip(folders(moves.first()));
         let folders = folders.map(|(first, last)| FolderMove { from: first.from, to: last.to });
-        Ok(Some(Journey { end, version, home, left, folders }))
+        Ok(Some(Journey { end, version, arrival: moves[0].2.revision, home, left, folders }))
     }
 
     /// The header key to which the author's moves lead from an address, and its last version.
@@ -155,7 +164,11 @@ impl Authorship<'_> {
             let details = past.changes.details(revision)?.unwrap_or_default();
             let is_own = self.is_own(at, revision, &details)?;
             match details.cause() {
-                Cause::Restore if is_return(&details) => {}
+                Cause::Restore if is_return(&details) => {
+                    event.returned.get_or_insert((revision, details.reverts_to));
+                    (event.is_edited, restored) = (true, Some(details.reverts_to));
+                    return Ok(true);
+                }
                 Cause::Restore if details.undone.is_none() => {
                     restored = Some(details.reverts_to);
                     return Ok(true);

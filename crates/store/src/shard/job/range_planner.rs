@@ -190,8 +190,9 @@ impl Phases {
         for item in plan.items {
             work += item.work(step.op, &step.past.usage);
             let Item { change, source, expires_ms, moved_at, merged } = item;
-            let carried = source.zip(moved_at).map(|((key, _), moved_at)| CarriedVersion {
-                scroll: Bytes::copy_from_slice(step.past.scroll_part(&key)),
+            let carried = moved_at.map(|moved_at| CarriedVersion {
+                scroll: source
+                    .map_or_default(|(key, _)| Bytes::copy_from_slice(step.past.scroll_part(&key))),
                 moved_at,
             });
             let merged = merged.map(|merged| *merged);

@@ -98,7 +98,7 @@ pub(crate) struct Item {
     pub(crate) source: Option<(Vec<u8>, Version)>,
     /// The deadline that the new version gets; 0 if it has none.
     pub(crate) expires_ms: u64,
-    /// For a restore of a version from an earlier address: the revision of the move to this one.
+    /// For a restore across a move: the revision in [`Undo::carried`].
     pub(crate) moved_at: Option<u64>,
     /// For a restore: what it writes instead of the source's text.
     pub(crate) merged: Option<Box<MergedText>>,
@@ -464,8 +464,8 @@ impl<'a> Planner<'a> {
         let mut item = Item { merged: merged.map(Box::new), ..self.item(at, earlier)? };
         item.change.after =
             item.change.after.zip(length).map(|(it, length)| VersionInfo { length, ..it });
-        if let Some(((key, moved_at), version)) = carried.clone().zip(earlier) {
-            (item.source, item.moved_at) = (Some((key, version)), Some(moved_at));
+        if let Some((key, moved_at)) = carried.clone() {
+            (item.source, item.moved_at) = (earlier.map(|version| (key, version)), Some(moved_at));
         }
         if let Some(expires_ms) = expires_ms {
             item.expires_ms = expires_ms;
@@ -551,7 +551,10 @@ impl<'a> Planner<'a> {
         let period = (self.progress.at, until.unwrap_or(u64::MAX));
         let is_checking = self.progress.state() == State::Checking;
         let checked = if is_checking { past.usage.revision } else { self.progress.undo_at };
-        let returns_edits_until = self.op.returns_edited.then_some(checked);
+        // A key's undo of its own changes is one of them, so its next undo would double the scroll.
+        let ancestors = self.command.ancestors.iter().flat_map(|it| &it.key_ids);
+        let is_own = ancestors.chain([&self.command.key_id]).any(|id| key_ids.contains(id));
+        let returns_edits_until = (self.op.returns_edited && !is_own).then_some(checked);
         let authorship = Authorship {
             past,
             key_ids,

@@ -143,7 +143,11 @@ impl ScrollExecutor {
                     op.folder_move = Some(Box::new(moved.clone()));
                 }
             }
-            let (write, Some((key, version))) = (&mut ops[first], &item.source) else { continue };
+            let (write, Some((key, version))) = (&mut ops[first], &item.source) else {
+                // Only the plans of `Feature::ReturnedEdits` have a deletion with this revision.
+                ops[first].reverts_to = item.moved_at.unwrap_or(0);
+                continue;
+            };
             write.media_type = past.media_type(key, *version)?;
             if cause == Cause::Restore && self.format().has(Feature::ErasureAcrossMoves) {
                 write.reverts_to = version.info().revision;
