@@ -6,8 +6,8 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, JobState, ListChanges, OpStatus, ReadRequest, ResolveMoment,
-    ScanScrolls, read_reply, read_request,
+    Command, CommandResult, JobState, ListChanges, ListedMoves, OpStatus, ReadRequest,
+    ResolveMoment, ScanScrolls, listed_moves, read_reply, read_request,
 };
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{Coordinate, Pattern};
@@ -96,6 +96,50 @@ fn a_job_is_checked_again_after_a_write_within_its_spans() {
     let progress = leader.finish_job(id).unwrap().range.unwrap();
     assert_eq!((progress.done.unwrap().created, progress.undo_at), (5, 5));
     assert_eq!(paths(&leader, None), "b/late b/n0 b/n1 b/n2 b/n3");
+    leader.assert_clean_and_replicated();
+}
+
+/// A list that moves each of the [`NOTES`] to the folder `b`.
+fn listed() -> Command {
+    let to_b = |path: &str| listed_moves::Move {
+        source: key(path).into(),
+        target: key(&path.replace("a/", "b/")).into(),
+    };
+    let (from, to) = Rename::parse("/", "/").unwrap().to_wire();
+    let listed = Some(ListedMoves { moves: NOTES.split(' ').map(to_b).collect() });
+    range(Kind::Move, &from, |op| (op.to_phext, op.to, op.listed) = (PHEXT.into(), to, listed))
+}
+
+#[test]
+fn a_list_is_refused_if_a_source_is_deleted_in_any_slice_before_its_first_step() {
+    for slices in 0.. {
+        let mut leader = with_notes(FORMATS.max);
+        let id = leader.begin(&listed());
+        let mut planner = leader.replica.reader().job_planner(TENANT, id);
+        if (0..slices).any(|_| matches!(planner.plan().unwrap(), JobAction::Propose(_))) {
+            assert!(slices > 1);
+            break;
+        }
+        let deletion = Command { may_disturb: true, ..command(vec![delete("a/n0")]) };
+        assert!(!is_postponed(&leader.propose(&deletion)));
+        let result = planner.finish(|step| Ok(leader.propose(step))).unwrap().unwrap();
+        assert_eq!(result.range.unwrap().state(), State::NoSource);
+        assert_eq!(paths(&leader, None), "a/n1 a/n2 a/n3");
+        leader.assert_clean_and_replicated();
+    }
+}
+
+#[test]
+fn later_leaders_finish_a_list() {
+    let mut leader = with_notes(FORMATS.max);
+    let id = leader.begin(&listed());
+    for _ in 0..2 {
+        leader.take_step(id);
+        leader.fail_over();
+        assert!(["a/n3", "b/n3"].iter().all(|path| is_postponed(&put(&mut leader, path))));
+    }
+    leader.finish_job(id);
+    assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");
     leader.assert_clean_and_replicated();
 }
 

@@ -27,6 +27,8 @@ impl Planner<'_> {
             }
             let item = match self.listed_item(listed)? {
                 Ok(item) => item,
+                // A client has deleted the source since the check, so the job is checked again.
+                Err(_) if matches!(self.slice, Slice::Changing { .. }) => continue,
                 Err(refusal) => return Ok(Err(refusal)),
             };
             meter.charge_bytes(match self.slice {
