@@ -23,8 +23,8 @@ use crate::http::date;
 
 /// Number of changes if the agent specifies no start.
 const LATEST: usize = 50;
-/// Maximum changes on a page that is read to find the latest changes.
-const PAGE: u32 = 500;
+/// Versions that `scroll_history` reads: about as many as fit into a result.
+const VERSIONS_READ: u32 = 400;
 /// Factor by which the searched range of revisions grows while it contains too few changes.
 const RANGE_GROWTH: u64 = 4;
 /// Maximum wait for a change, in seconds. Many clients end a call after a minute.
@@ -94,7 +94,7 @@ pub async fn scroll_history(
     History { phext, coordinate, after }: History,
 ) -> Result<CallToolResult, ToolError> {
     let address = super::address(phext.as_deref(), &coordinate)?;
-    let page = history::list(call, caller, &address, after.unwrap_or(0), 0).await?;
+    let page = history::list(call, caller, &address, after.unwrap_or(0), VERSIONS_READ).await?;
     let mut items = Items::default();
     for version in &page.versions {
         if !items.add(version.revision, &history::described(call, caller, version)) {
