@@ -363,3 +363,23 @@ async fn a_shard_is_recovered_by_the_other_version() {
         assert!(missing.is_empty(), "the recovery has not sent {missing:?}");
     }
 }
+
+#[tokio::test]
+#[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
+async fn a_sync_renames_several_notes_through_the_previous_router() {
+    let layout = Layout { nodes: 1, shards: 1, ..Layout::default() };
+    let ranch = Ranch::launch(&previous_binary(), &layout).await.unwrap();
+    let key = ranch.add_tenant("farm").await.unwrap();
+    let run =
+        async |line: &str| run(&ranch, Path::new(BINARY), &format!("{line} --key {key}")).await;
+    let folder = ranch.dir().join("notes");
+    for name in ["a.md", "b.md"] {
+        support::save(&folder, name, name);
+    }
+    run("sync notes /").await;
+    for (from, to) in [("a.md", "c.md"), ("b.md", "d.md")] {
+        std::fs::rename(folder.join(from), folder.join(to)).unwrap();
+    }
+    run("sync notes").await;
+    assert_eq!(run("list").await, "c.md\nd.md\n");
+}
