@@ -176,6 +176,22 @@ impl Memory {
         private.map(|(path, mark)| ((names::file_name(path), mark.size), path.as_str())).collect()
     }
 
+    /// The samples and paths of the packed files that have just vanished, by their names.
+    pub fn vanished_packed(&self) -> HashMap<&str, HashMap<u64, &str>> {
+        let mut by_name = HashMap::<_, HashMap<_, _>>::new();
+        let marks = self.vanished.iter().filter_map(|path| self.marks.get_key_value(path));
+        for (path, mark) in marks.filter(|(_, it)| it.may_be_edited && it.sample != 0) {
+            by_name.entry(names::file_name(path)).or_default().insert(mark.sample, path.as_str());
+        }
+        by_name
+    }
+
+    /// The kind of a note or private file that has just vanished from a path.
+    pub fn vanished_note(&self, path: &str) -> Option<Kind> {
+        let kind = self.kind_at(path).filter(|_| self.vanished.contains(path));
+        kind.filter(|kind| *kind >= Kind::Private || names::is_document(path))
+    }
+
     pub fn missing(&self, is_secret: impl Fn(&str) -> bool) -> Missing<'_> {
         let mut missing = Missing::default();
         for (path, mark) in self.marks.iter().filter(|(_, it)| it.missing_since_s.is_some()) {
@@ -406,6 +422,11 @@ impl Missing<'_> {
         });
         edited.chain(named).chain(self.samples.get(&sample(&start, file.size))).copied().max()
     }
+}
+
+/// The [`sample`] of a file as it is now.
+pub fn read_sample(local: &impl Local, path: &str, file: &Stat) -> u64 {
+    sample(&local.read_start(path, SAMPLE_BYTES), file.size)
 }
 
 /// A hash of a file's size and start. It is 0 for an empty file, which resembles no other.

@@ -74,6 +74,28 @@ fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
 }
 
 #[test]
+fn a_rewritten_note_stays_out_if_it_is_copied_and_deleted_with_many_others() {
+    for rule_file in RULE_FILES {
+        let (world, outside) = with_ignored_folder(rule_file);
+        let folder = &world.machines[0].folder;
+        fs::write(folder.path().join("deps/p1/lib/0.md"), "rewritten").unwrap();
+        settle(&world, outside);
+        for (path, contents) in folder.files() {
+            if let Some(rest) = path.strip_prefix("deps/").filter(|it| it.starts_with("p1")) {
+                folder.save(&format!("old/{rest}"), &contents, true);
+                folder.delete(&path);
+            }
+        }
+        folder.save("old/own.md", b"public too", true);
+        folder.save("other/0.md", b"public as well", true);
+        sync(&world);
+        // The name of a private file that has vanished holds back a new one anywhere.
+        let count = 2 + usize::from(rule_file == ".gitignore");
+        assert_eq!(scrolls(&world), ["a.md", "old/own.md", "other/0.md"][..count], "{rule_file}");
+    }
+}
+
+#[test]
 fn released_and_synced_files_in_an_ignored_folder_keep_syncing() {
     let (world, _) = with_ignored_folder(".gitignore");
     let folder = &world.machines[0].folder;
