@@ -317,3 +317,29 @@ async fn a_retried_erasure_gets_its_first_answer_although_a_folder_has_appeared(
     send(&client.with("idempotency-key", "other"), "DELETE history/u").await.says(409, "a folder");
     assert_eq!(texts(&client, "u/a").await, "new");
 }
+
+#[tokio::test]
+async fn an_erasure_follows_an_undo_whose_move_has_left_the_history() {
+    let (router, client) = after("write old first").await;
+    router.patch_tenant("will", json!({"quota_mb": 0.1})).await.with_status(200);
+    let (anna, _) = add_key(&router, json!([{"p": "index"}])).await;
+    run(&anna, "mv old new").await;
+    run(&client, "write new secret").await;
+    let fill = |number: u32| format!("write filler {}", format!("{number:03}").repeat(1_000));
+    for number in 0..20 {
+        run(&client, &fill(number)).await;
+    }
+    run(&client, "POST restore/*?recursive=true&at=1&by=Anna; write old public").await;
+    for number in 0..100 {
+        if send(&client, "GET read/old?at=1").await.status != 200 {
+            break;
+        }
+        run(&client, &fill(number)).await;
+    }
+    assert_eq!(
+        [texts(&client, "old").await, texts(&client, "new").await],
+        ["public secret", "secret"]
+    );
+    assert_eq!(erase(&client, "old").await, "new 1, old 1");
+    assert_eq!(texts(&client, "new").await, "");
+}

@@ -21,6 +21,7 @@ use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::{Cause, ChangeDetails, MergedText, Obstacle, Origin, Undone};
 
 use super::change_rows::{ChangeKind, ChangeRow};
+use super::lineage;
 use super::past::{Address, Past, Version};
 use crate::error::StateError;
 
@@ -316,7 +317,7 @@ impl Authorship<'_> {
                 work.add(at.key, revision, is_move, std::mem::replace(&mut is_in_run, true));
                 return Ok(true);
             }
-            let is_return = journey::is_return(&details);
+            let is_return = lineage::is_return(&details);
             let is_edit = is_return
                 || is_taken_back
                 || details.undone.is_some()

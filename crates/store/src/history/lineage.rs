@@ -64,6 +64,19 @@ impl Past<'_> {
         Ok(origin_of(self.changes.details(revision)?, cause).map(|it| self.version_id(&it)))
     }
 
+    /// The version at another address that this one continues.
+    ///
+    /// A scroll that an undo has moved back is linked to its other address through the version that
+    /// had moved away. The history drops that version first, so the undo's origin then takes its
+    /// place. Only the root of a tree gets such a link, which therefore forms no cycle.
+    pub(crate) fn moved_from(&self, id: &VersionId) -> Result<Option<VersionId>, StateError> {
+        let Some(details) = self.changes.details(id.revision)? else { return Ok(None) };
+        let is_moved = details.cause() == Cause::Move
+            || (is_return(&details)
+                && self.versions(&id.scroll).last_before(id.revision)?.is_none());
+        Ok(details.origin.filter(|_| is_moved).map(|it| self.version_id(&it)))
+    }
+
     /// The version that a move has made of this one.
     pub(crate) fn move_target(
         &self,
@@ -183,6 +196,12 @@ impl Past<'_> {
         let scroll = keys::header(self.group, self.tenant, &origin.phext, &origin.coordinate);
         VersionId { scroll, revision: origin.revision }
     }
+}
+
+/// Whether an undo has moved an edited scroll back. Only cluster version 10 has such changes.
+pub(super) fn is_return(details: &ChangeDetails) -> bool {
+    details.cause() == Cause::Restore
+        && details.origin.as_ref().is_some_and(|origin| origin.revision > details.reverts_to)
 }
 
 /// The origin of a change, if the change has this cause.

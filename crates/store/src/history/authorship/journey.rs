@@ -11,6 +11,7 @@ use ranch_proto::schema::{Cause, ChangeDetails, FolderMove, Obstacle};
 
 use super::{Authorship, Contribution, Undo, Work, is_cancelled};
 use crate::error::StateError;
+use crate::history::lineage::is_return;
 use crate::history::past::{Address, Version};
 
 /// Maximum moves of a journey.
@@ -42,12 +43,6 @@ struct Event {
     is_edited: bool,
     /// The last return that follows: its revision, and that of the version which had moved away.
     returned: Option<(u64, u64)>,
-}
-
-/// Whether a change has written a scroll at the end of its journey to its original address.
-pub(super) fn is_return(details: &ChangeDetails) -> bool {
-    details.cause() == Cause::Restore
-        && details.origin.as_ref().is_some_and(|origin| origin.revision > details.reverts_to)
 }
 
 impl Authorship<'_> {

@@ -227,7 +227,7 @@ impl<'a, 'f> Walk<'a, 'f> {
     fn push_parent(&mut self, at: &At<'_>) -> Result<(), StateError> {
         let (past, VersionId { scroll, revision }) = (self.past, &at.id);
         let kind = if at.visit.kind() == Kind::Scroll { Kind::Scroll } else { Kind::Ancestor };
-        if let Some(origin) = past.origin(*revision, Cause::Move)? {
+        if let Some(origin) = past.moved_from(&at.id)? {
             self.push(at, kind, &origin)?;
         }
         if at.visit.kind() != Kind::Address
