@@ -255,7 +255,7 @@ fn insert(headers: &mut HeaderMap, name: HeaderName, value: String) {
     headers.extend(HeaderValue::try_from(value).map(|value| (name, value)));
 }
 
-const BYTES: &[(&str, &str)] = &[(media_type::UNKNOWN, BINARY)];
+const BYTES: &[(&str, &str)] = &[(media_type::UNKNOWN, BINARY), ("*/*", BINARY)];
 
 pub const DOWNLOAD: Description = Description::new(
     "Download a file or a text",
