@@ -24,6 +24,9 @@ use crate::trees::{Digest, LocalFile, Row, Synced, Trees};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
+/// The version of a commit with packed marks. A release that overlooked them would upload their
+/// files, so it must refuse the folder.
+const PACKED_FORMAT: u32 = 2;
 const HEADER_BYTES: usize = 12;
 /// The journal is rewritten when it has twice as many entries as the trees have rows, plus these.
 const SPARE_ENTRIES: usize = 1_000;
@@ -248,7 +251,8 @@ impl State {
     }
 
     fn replay(&mut self, commit: Bytes) -> Result<(), SyncError> {
-        let commit = Commit::decode(commit).ok().filter(|commit| commit.format == FORMAT);
+        let is_known = |commit: &Commit| matches!(commit.format, FORMAT | PACKED_FORMAT);
+        let commit = Commit::decode(commit).ok().filter(is_known);
         let Commit { head, entries, earlier, memory, folder_ids, .. } =
             commit.ok_or(SyncError::NewerState)?;
         self.folder_ids.extend(folder_ids);
@@ -366,8 +370,9 @@ fn encode<'a>(
     rows: impl Iterator<Item = (&'a str, Row)>,
 ) -> Vec<u8> {
     let mut bytes = vec![0; HEADER_BYTES];
+    let format = if memory.has_packs() { PACKED_FORMAT } else { FORMAT };
     let (head, earlier, memory) = (head.clone(), earlier.to_vec(), Some(memory));
-    let commit = Commit { format: FORMAT, head, entries: vec![], earlier, memory, folder_ids };
+    let commit = Commit { format, head, entries: vec![], earlier, memory, folder_ids };
     bytes.extend(commit.encode_to_vec());
     // One entry at a time, so that no second copy of the trees is in memory.
     for (path, row) in rows {

@@ -383,3 +383,25 @@ async fn a_sync_renames_several_notes_through_the_previous_router() {
     run("sync notes").await;
     assert_eq!(run("list").await, "c.md\nd.md\n");
 }
+
+/// R20: it would not know the skipped files, and upload one that has left their folder.
+#[tokio::test]
+#[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
+async fn the_previous_sync_refuses_a_folder_whose_ignored_files_are_skipped() {
+    let layout = Layout { nodes: 1, shards: 1, ..Layout::default() };
+    let ranch = Ranch::launch(&previous_binary(), &layout).await.unwrap();
+    let line = format!("sync notes / --key {}", ranch.add_tenant("farm").await.unwrap());
+    let folder = ranch.dir().join("notes");
+    support::save(&folder, ".ranchignore", "diary/\n");
+    for day in 0..300 {
+        support::save(&folder, &format!("diary/{day}.md"), &format!("day {day}"));
+    }
+    // A sync skips a folder only once the disk's clock has advanced.
+    let refusal = async || {
+        run(&ranch, Path::new(BINARY), &line).await;
+        let output = command(&ranch, &previous_binary()).args(line.split(' ')).output().await;
+        output.ok().filter(|it| !it.status.success())
+    };
+    let output = until("the refusal", LIMIT, refusal).await.unwrap();
+    assert_contains(&text(&output.stderr), &["a newer version of Ranch has synced this folder"]);
+}

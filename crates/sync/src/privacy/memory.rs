@@ -88,7 +88,6 @@ pub struct Changes {
     has_foreign_catch_all: bool,
     #[prost(string, repeated, tag = "4")]
     rules: Vec<String>,
-    /// Releases up to 0.8.0 neither write nor read these.
     #[prost(btree_map = "string, message", tag = "5")]
     packs: BTreeMap<String, Pack>,
 }
@@ -96,6 +95,10 @@ pub struct Changes {
 impl Changes {
     pub fn count(&self) -> usize {
         self.marks.len() + self.packs.len()
+    }
+
+    pub fn has_packs(&self) -> bool {
+        !self.packs.is_empty()
     }
 }
 
