@@ -10,7 +10,7 @@ import type { At, Child, Entry, Options, Result } from './types.js';
 const [READS_MAX, READ_BYTES_MAX] = [1_000, 8 << 20];
 
 export type Listed = Required<ListResult>;
-type ReadOptions = Options & { at?: At };
+type PastOptions = Options & { at?: At };
 
 /** Assigns the optional members, because spreading them takes longer than parsing the list. */
 export function toEntry(item: Listed): Entry {
@@ -67,7 +67,7 @@ function* groups(entries: Entry[]): Generator<Entry[]> {
 async function read(
   ranch: Ranch,
   entries: Entry[],
-  options: ReadOptions,
+  options: PastOptions,
 ): Promise<Map<Entry, Result | undefined>> {
   if (!entries.length) return new Map();
   try {
@@ -82,7 +82,7 @@ async function read(
 }
 
 /** Reads a scroll that is large or has changed, so that its entry describes its text. */
-async function readAlone(ranch: Ranch, listed: Entry, options: ReadOptions): Promise<Entry | null> {
+async function readAlone(ranch: Ranch, listed: Entry, options: PastOptions): Promise<Entry | null> {
   const file = await ranch.readFile(listed.path, options);
   if (!file) return null;
   const { data, modified = new Date(), ...rest } = file;

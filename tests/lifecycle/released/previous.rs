@@ -394,7 +394,7 @@ async fn the_previous_sync_refuses_a_folder_whose_ignored_files_are_skipped() {
     let folder = ranch.dir().join("notes");
     support::save(&folder, ".ranchignore", "diary/\n");
     for day in 0..300 {
-        support::save(&folder, &format!("diary/{day}.md"), &format!("day {day}"));
+        support::save(&folder, &format!("diary/{day}.md"), format!("day {day}"));
     }
     // A sync skips a folder only once the disk's clock has advanced.
     let refusal = async || {
