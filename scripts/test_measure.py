@@ -95,12 +95,15 @@ class Results(unittest.TestCase):
             for values in ("prose", "random")
             for rate in (1011, 222, 333)
         )
-        commands = "scale-out", "compare --h2load", "compare --no-nats", "compare --postgres"
+        commands = "scale-out", "compare --h2load", "compare --postgres"
         latencies = "| load | Ranch divided by | median | p99 |\n|---|\n"
         latencies += "| fixed | etcd | 0.50 (0.25 to 0.80) | 2.00 (one round) |\n"
         outputs = dict.fromkeys(commands, rates) | {"writes --etcd": latencies}
+        sustained = "| Ranch divided by | rate |\n|---|\n| etcd | 3.33 |\n| etcd | 1.11 |\n"
+        outputs["writes --sustained --etcd"] = sustained
         readme, chart = derive(outputs, HEADER)
-        self.assertEqual(readme.count("| 2.22 (one round) |"), 5)
+        self.assertEqual(readme.count("| 2.22 (one round) |"), 3)
+        self.assertIn("sustained writes, 64 clients | 1.11 |", readme)
         self.assertIn("median latency | 2.00 (1.25 to 4.00) |", readme)
         self.assertIn("p99 latency | 0.50 (one round) |", readme)
         self.assertEqual((chart.count(">222<"), chart.count(">333<")), (2, 0))

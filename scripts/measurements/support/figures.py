@@ -10,22 +10,12 @@ from .chart import Row, scale_out_chart
 
 # The beginnings of the page's commands.
 SCALE_OUT, H2LOAD = "scale-out", "compare --h2load"
-SUSTAINED, SHORT = "compare --no-nats", "compare --postgres"
+SUSTAINED, SHORT = "writes --sustained", "compare --postgres"
 FIXED = "writes --etcd"
 # The header of the README's table.
 HEADER = "| requests | Ranch / etcd | Ranch / PostgreSQL |"
 # Each row's label, its command, and the cells that select rows in that command's tables.
 FIGURES = [
-    (
-        "sustained writes of prose, 64 clients",
-        SUSTAINED,
-        {"per second": "writes", "values": "prose"},
-    ),
-    (
-        "sustained writes of random bytes, 64 clients",
-        SUSTAINED,
-        {"per second": "writes", "values": "random"},
-    ),
     ("writes, one client", SHORT, {"per second": "writes", "clients": "1"}),
     ("reads, 64 h2load clients", H2LOAD, {"per second": "reads"}),
     ("reads, one client", SHORT, {"per second": "reads", "clients": "1"}),
@@ -61,6 +51,12 @@ def _inverse(cell: str) -> str:
     return NUMBER.sub(lambda _: f"{next(inverses):.2f}", cell)
 
 
+def _sustained(outputs: Mapping[str, str]) -> Iterator[str]:
+    """Make the line for writes that include compactions."""
+    if rows := list(_rows(outputs, SUSTAINED, {"Ranch divided by": "etcd"})):
+        yield f"| sustained writes, 64 clients | {_lowest(rows, 'rate')} | not measured |"
+
+
 def _latencies(outputs: Mapping[str, str]) -> Iterator[str]:
     """Make the lines for a fixed rate, at which only the latencies can differ."""
     rows = list(_rows(outputs, FIXED, {"load": "fixed", "Ranch divided by": "etcd"}))
@@ -81,6 +77,7 @@ def _chart_rows(outputs: Mapping[str, str]) -> list[Row]:
 def derive(outputs: Mapping[str, str], readme: str) -> tuple[str, str]:
     """Make the README and the chart from each command's tables, or raise a LookupError."""
     lines = [HEADER, "|---" * len(_cells(HEADER)) + "|"]
+    lines += _sustained(outputs)
     for label, command, cells in FIGURES:
         if not (rows := list(_rows(outputs, command, cells))):
             raise LookupError(f"the performance page lacks the row for `{label}` of `{command}`")
