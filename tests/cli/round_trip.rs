@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -241,7 +242,7 @@ async fn a_large_folder_returns_without_replacing_an_edited_file() {
     let permissions = |file: String| fs::metadata(shell.dir.join(file)).unwrap().permissions();
     for (name, text) in &notes[1..] {
         assert!(shell.file(&format!("to/{name}")) == *text, "{name}");
-        assert_eq!(permissions(format!("to/{name}")), permissions(format!("from/{name}")));
+        assert_eq!(permissions(format!("to/{name}")).mode() & 0o777, 0o600, "{name}");
     }
     let files = shell.out("find to -mindepth 2").await;
     assert_eq!(files.lines().count(), notes.len(), "no temporary file is left");
