@@ -134,7 +134,7 @@ impl<'a, 'i> Lookup<'a, 'i> {
         Ok(counts)
     }
 
-    /// Adds the counts of each section to those of the text's next section.
+    /// Carries each section's counts over to the next section of the same text.
     fn carry(&mut self, counts: &mut Counts) {
         for section in self.sections {
             let (at, text) = ((self.lookups, self.segment.key_of(section)), section.number);

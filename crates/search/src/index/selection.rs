@@ -42,7 +42,7 @@ pub struct Selection<'a> {
     /// The position of the query's folding in [`FOLDINGS`].
     folding: usize,
     candidates: Vec<Candidate<'a>>,
-    /// The results that follow a later page, if the candidates are only those of the page.
+    /// If `candidates` has only a later page's results: the results after that page.
     following: Vec<Candidate<'a>>,
     /// The matches of each term in each candidate.
     frequencies: Vec<u32>,

@@ -75,7 +75,7 @@ pub struct KnownFolders {
 
 #[derive(Debug, Default)]
 struct Index {
-    /// By the hash of the name, with that of the folder as the seed.
+    /// By the name's hash, which is seeded with the folder's hash.
     kinds: HashMap<u64, Kind>,
     /// The hash of each file's folder, by the file's id.
     folders: HashMap<u64, u64>,

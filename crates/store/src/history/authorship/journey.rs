@@ -41,7 +41,7 @@ struct Event {
     is_departure: bool,
     /// Whether somebody else's edit follows.
     is_edited: bool,
-    /// The last return that follows: its revision, and that of the version which had moved away.
+    /// The last later return: its revision, and the revision of the version that moved away.
     returned: Option<(u64, u64)>,
 }
 
