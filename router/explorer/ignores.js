@@ -1,5 +1,5 @@
 // Applies the ignore files among the files of an upload, as a folder's first sync does. A mistyped rule
-// holds back what it evidently means. The tests share their examples with crates/sync/src/privacy.
+// holds back what it evidently means. The tests share their examples with crates/apps/sync/src/privacy.
 
 /**
  * `reading` says what is wrong with a mistyped line. It is void if the folder `head` exists.

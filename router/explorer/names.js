@@ -1,5 +1,5 @@
 // The paths of one phext. They resolve links as Obsidian does, and find notes by their names
-// and aliases. `crates/markdown/src/links/names.rs` has the same rules for moves.
+// and aliases. `crates/text/markdown/src/links/names.rs` has the same rules for moves.
 
 import {
 	coordinate,
@@ -27,7 +27,7 @@ const LAST_COORDINATE = show(Array(9).fill(4_294_967_295));
 /** @param {string} text */
 const fold = text => text.normalize().toLowerCase();
 
-/** The folder that a scroll marks as a vault, as in `crates/markdown/src/links/vaults.rs`. */
+/** The folder that a scroll marks as a vault, as in `crates/text/markdown/src/links/vaults.rs`. */
 const VAULT_MARK = /^(|.*?\/)(?:\.obsidian[^/]*\/|\.ranch-vault$)/s;
 
 /** The root and all folders that contain a path, from the outermost. @param {string} path */

@@ -1,5 +1,5 @@
 // Recognizes Ranch's own credentials and data before they leave the browser. The commands apply the
-// same rules; crates/api/src/secrets.rs describes their fields.
+// same rules; crates/base/api/src/secrets.rs describes their fields.
 
 import {loadJson} from './load.js';
 

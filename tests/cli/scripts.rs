@@ -87,8 +87,8 @@ fn units_name_the_installed_binary_whatever_its_path() {
 #[test]
 fn a_change_selects_the_stages_that_it_can_affect() {
     for (file, selected, left_out) in [
-        ("crates/store/src/lib.rs", "rdeps(ranch-store)", "test-workflows"),
-        ("crates/store/src/lib.rs", "test-clients", "test-site"),
+        ("crates/data/store/src/lib.rs", "rdeps(ranch-store)", "test-workflows"),
+        ("crates/data/store/src/lib.rs", "test-clients", "test-site"),
         ("router/tests/http/main.rs", "package(ranch-router)", "test-clients"),
         ("docs/explanation/non-goals.md", "test-site", "test-explorer"),
         // Tests in other folders read these three.

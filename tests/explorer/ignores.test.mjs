@@ -1,4 +1,4 @@
-// The ignore rules of an upload. crates/sync/tests/sync/typos.rs checks the same examples.
+// The ignore rules of an upload. crates/apps/sync/tests/sync/typos.rs checks the same examples.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';

@@ -7,10 +7,10 @@ use super::sources::{files, root};
 /// The folders whose messages the commands print.
 const FOLDERS: [&str; 5] = [
     "src/",
-    "crates/cli/src/",
-    "crates/sync/src/",
-    "crates/backup/src/",
-    "crates/http_client/src/",
+    "crates/apps/cli/src/",
+    "crates/apps/sync/src/",
+    "crates/apps/backup/src/",
+    "crates/base/http_client/src/",
 ];
 /// Terms that only the readers of `ARCHITECTURE.md` know.
 const INTERNAL_TERMS: &str =

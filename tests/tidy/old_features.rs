@@ -73,7 +73,7 @@ fn the_store_checks_for_old_features_only_in_compat() {
     let versions = std::fs::read_to_string(root().join("proto/src/versions.rs")).unwrap();
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
-        let Some(file) = path.strip_prefix("crates/store/src/") else { continue };
+        let Some(file) = path.strip_prefix("crates/data/store/src/") else { continue };
         if file.starts_with("compat/") || file == "format.rs" {
             continue;
         }

@@ -159,7 +159,7 @@ const NODE_MODULES: &[&str] = &[
     "tasks",
     "verify",
 ];
-/// Modules of `crates/store/src`. Each may import only those before it, and `compat`.
+/// Modules of `crates/data/store/src`. Each may import only those before it, and `compat`.
 const STORE_LAYERS: &[&str] = &[
     "keys",
     "value",
@@ -347,7 +347,7 @@ fn state_machines_are_deterministic() {
     let mut faults = Vec::new();
     let state: Vec<_> = files(&["rs"])
         .into_iter()
-        .filter(|file| file.path.starts_with("crates/store/src"))
+        .filter(|file| file.path.starts_with("crates/data/store/src"))
         .collect();
     assert!(!state.is_empty(), "the state machines have moved: change this path");
     for file in state {
@@ -362,7 +362,8 @@ fn state_machines_are_deterministic() {
 
 #[test]
 fn servers_use_nothing_that_the_simulation_cannot_replace() {
-    let servers = ["crates/net/src", "crates/store/src", "raft/src", "node/src", "router/src"];
+    let servers =
+        ["crates/base/net/src", "crates/data/store/src", "raft/src", "node/src", "router/src"];
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
         if servers.iter().any(|dir| path.starts_with(dir)) && !path.ends_with("tests.rs") {
@@ -455,7 +456,9 @@ fn the_node_has_few_modules_at_its_top_level() {
 #[test]
 fn modules_import_only_lower_layers() {
     let mut faults = Vec::new();
-    for (folder, layers) in [("crates/store/src/", STORE_LAYERS), ("router/src/", ROUTER_LAYERS)] {
+    for (folder, layers) in
+        [("crates/data/store/src/", STORE_LAYERS), ("router/src/", ROUTER_LAYERS)]
+    {
         let layer = |module: &str| {
             let is_in = |layer: &&str| format!("{module}::").starts_with(&format!("{layer}::"));
             layers.iter().rposition(is_in)
@@ -495,17 +498,17 @@ fn front_ends_are_independent_and_act_only_for_their_caller() {
 fn the_store_iterates_only_with_a_meter() {
     // The check of the files serves no tenant, and counts the bytes of its own steps.
     let metered = [
-        "crates/store/src/db/read/rows.rs",
-        "crates/store/src/db/read/view.rs",
-        "crates/store/src/db/disk/file_check.rs",
+        "crates/data/store/src/db/read/rows.rs",
+        "crates/data/store/src/db/read/view.rs",
+        "crates/data/store/src/db/disk/file_check.rs",
         // These iterate over a snapshot's inbox, which is a separate database.
-        "crates/store/src/db/inbox/install.rs",
-        "crates/store/src/snapshot/draft.rs",
+        "crates/data/store/src/db/inbox/install.rs",
+        "crates/data/store/src/snapshot/draft.rs",
     ];
     let ways = ["iterator(", "iterator_opt(", "iterator_cf", "DBRawIterator", "DBIterator"];
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
-        if path.starts_with("crates/store/src/") && !metered.contains(&path.as_str()) {
+        if path.starts_with("crates/data/store/src/") && !metered.contains(&path.as_str()) {
             let found = ways.iter().filter(|way| text.contains(**way));
             faults.extend(found.map(|way| format!("{path} uses {way}; iterate through a View")));
         }

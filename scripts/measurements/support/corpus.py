@@ -9,7 +9,7 @@ from itertools import accumulate
 from pathlib import Path
 
 TEXT_BYTES = 8 << 10
-_STOP_WORDS_FILE = Path(__file__).parents[3] / "crates/search/src/language/english.txt"
+_STOP_WORDS_FILE = Path(__file__).parents[3] / "crates/text/search/src/language/english.txt"
 _STOP_WORDS = set(_STOP_WORDS_FILE.read_text().split())
 
 

@@ -1,5 +1,6 @@
 //! How a move changes links: `docs/how-to/links.md`. Generated texts have one form of link, which
-//! starts at the root of the phext. The property tests of `crates/markdown/` cover the other forms.
+//! starts at the root of the phext. The property tests of `crates/text/markdown/` cover the
+//! other forms.
 
 use super::names::Address;
 use super::{Call, Change, Stop};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::*;
 
-const SHIPPED: &str = include_str!("../../../ranch.toml");
+const SHIPPED: &str = include_str!("../../../../ranch.toml");
 
 fn error_of(text: &str) -> String {
     Config::parse(text).expect_err(text).to_string()

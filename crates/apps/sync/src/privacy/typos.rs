@@ -27,7 +27,7 @@ struct Table {
 
 #[expect(clippy::expect_used, reason = "the table is a constant, and the tests use it")]
 static TABLE: LazyLock<(Regex, Vec<(Regex, String)>)> = LazyLock::new(|| {
-    let json = include_str!("../../../../router/explorer/typos.json");
+    let json = include_str!("../../../../../router/explorer/typos.json");
     let table: Table = serde_json::from_str(json).expect("it is valid");
     let compile = |pattern: &str| Regex::new(&format!("(?m){pattern}")).expect("it is valid");
     let repairs = table.repairs.into_iter().map(|(_, find, replace)| (compile(&find), replace));

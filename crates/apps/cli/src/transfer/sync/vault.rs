@@ -10,7 +10,7 @@ use ranch_proto::{Coordinate, Pattern};
 use ranch_sync::Location;
 
 const SETTINGS: &str = ".obsidian";
-/// As in `crates/markdown/src/links/vaults.rs`. A sync never downloads it.
+/// As in `crates/text/markdown/src/links/vaults.rs`. A sync never downloads it.
 const MARKER: &str = ".ranch-vault";
 const TEXT: &str = "Links in this folder lead only to its own notes.\n";
 

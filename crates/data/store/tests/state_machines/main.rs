@@ -6,7 +6,7 @@
 
 mod appends;
 #[allow(dead_code)] // Only the coordinates are used here.
-#[path = "../../../../proto/tests/pure/arbitrary.rs"]
+#[path = "../../../../../proto/tests/pure/arbitrary.rs"]
 mod arbitrary;
 mod calls;
 mod changes;

@@ -22,7 +22,7 @@ struct Examples {
 }
 
 fn examples() -> Examples {
-    serde_json::from_str(include_str!("../../../../tests/explorer/ignores.json")).unwrap()
+    serde_json::from_str(include_str!("../../../../../tests/explorer/ignores.json")).unwrap()
 }
 
 /// Checks a first sync with these rules in a folder, and returns the world and the notices.

@@ -16,7 +16,7 @@ use regex_automata::util::syntax;
 use serde::Deserialize;
 
 /// The source of the rules.
-pub const RULES_JSON: &str = include_str!("../../../router/explorer/secrets.json");
+pub const RULES_JSON: &str = include_str!("../../../../router/explorer/secrets.json");
 
 /// Precedes each PEM key that Ranch generates, so that the rules can tell it from other keys. Its
 /// length is a multiple of three, because older clients look for the rest in Base64.
@@ -264,7 +264,7 @@ mod tests {
 
     /// Names, texts and findings. `{8}` and `{32}` stand for hex digits, so that the file has no
     /// keys. The tests of the explorer use it, too.
-    const EXAMPLES: &str = include_str!("../../../tests/explorer/secrets.json");
+    const EXAMPLES: &str = include_str!("../../../../tests/explorer/secrets.json");
 
     fn encodings(text: &str) -> [Vec<u8>; 5] {
         let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| {

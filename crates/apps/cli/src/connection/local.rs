@@ -202,7 +202,7 @@ mod tests {
     }
 
     fn shipped() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(CONFIG_FILES[0])
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(CONFIG_FILES[0])
     }
 
     #[test]
