@@ -70,7 +70,7 @@ impl LeaderTable {
 /// Access to all replicas of the ranch.
 ///
 /// Implementations send each command exactly once. The router finds leaders and retries
-/// (`router/src/core/forward.rs`).
+/// (`router/src/forwarding/forward.rs`).
 pub trait Shards: Send + Sync + 'static {
     /// Sends one request to one node and waits for its reply until `deadline`. A read waits until
     /// its expiry instead, as long as replies keep arriving over a slow link.

@@ -5,8 +5,8 @@ pub(crate) mod schema;
 
 use utoipa::ToSchema;
 
-use crate::core::describe::schema::Derived;
-use crate::core::error::ApiError;
+use crate::describe::schema::Derived;
+use crate::forwarding::error::ApiError;
 
 /// The parameters, body and responses of an endpoint.
 pub struct Description {

@@ -20,20 +20,19 @@ use ranch_proto::shards::AnyShards;
 use ranch_proto::{Directory, hex};
 
 use crate::cluster::monitor::Monitor;
-use crate::core::accounting::admission::{self, RequestCharge};
-use crate::core::accounting::call_accounting;
-use crate::core::app::App;
-use crate::core::auth::access::Access;
-use crate::core::auth::{self, Caller, Identity};
-use crate::core::auth::{audit, confirmations, open_tenant, tokens};
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, RequestKey};
-use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
-use crate::core::request::call::Call;
-use crate::core::request::params::Query;
-use crate::core::request::{body, body_hash, trace};
-use crate::core::response::{compression, known_length};
-use crate::core::scrolls::preconditions;
+use crate::forwarding::accounting::admission::{self, RequestCharge};
+use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::access::Access;
+use crate::forwarding::auth::{self, Caller, Identity};
+use crate::forwarding::auth::{audit, confirmations, open_tenant, tokens};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, RequestKey};
+use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::Query;
+use crate::forwarding::request::{body, body_hash, trace};
+use crate::forwarding::response::{compression, known_length};
 use crate::front::{admin, explorer, mcp, oauth};
 use crate::http::body::{Incoming, has_transfer_coding};
 use crate::http::connection::{self, Peer};
@@ -42,6 +41,7 @@ use crate::http::request_log::{self, REQUEST_ID, RequestLine};
 use crate::http::response::{Response, ResponseBody};
 use crate::http::{cors, negotiate};
 use crate::metrics::RouteLabel;
+use crate::notes::{Notes, preconditions};
 use crate::options::Options;
 use crate::paths;
 use crate::routes::handler::{self, Handler, Metadata, Outcome};
@@ -58,9 +58,10 @@ const NAMES_MAX: usize = 5;
 /// An id that no tenant has. Compressing the explorer's files is charged to it.
 const EXPLORER: &str = "/explorer";
 
-/// The core of a router, and the state of its front ends.
+/// The state of a router: for forwarding, for the operations on notes, and for its front ends.
 pub struct Router {
     pub app: Arc<App>,
+    notes: Notes,
     routes: Index,
     pub monitor: Monitor,
     sessions: Arc<mcp::Sessions>,
@@ -80,7 +81,8 @@ impl Router {
             Audience::Oauth(_) => oauth.is_some(),
             _ => true,
         }));
-        Ok(Self { app, routes, monitor: Monitor::new(file), sessions: Arc::default(), oauth })
+        let (notes, monitor) = (Notes::default(), Monitor::new(file));
+        Ok(Self { app, notes, routes, monitor, sessions: Arc::default(), oauth })
     }
 }
 
@@ -376,7 +378,7 @@ async fn serve(
     query: Result<Query<'_>, ApiError>,
 ) -> Outcome {
     trace::end_admission();
-    let (Router { app, monitor, sessions, .. }, route) = (router, target.route);
+    let (Router { app, notes, monitor, sessions, .. }, route) = (router, target.route);
     let endpoint = route.endpoint(&parts.method)?;
     let writes = endpoint.effect == Effect::Writes;
     if writes && caller.is_some_and(|caller| !caller.may_write) {
@@ -412,10 +414,11 @@ async fn serve(
     let (call, arguments) = (&call, target.arguments);
     let mut response = match (endpoint.handler, caller) {
         (Handler::Inline(inline), Some(caller)) => {
-            pin!(inline.run(handler::Tenant { call, caller, arguments, body, sessions })).await
+            pin!(inline.run(handler::Tenant { call, caller, notes, arguments, body, sessions }))
+                .await
         }
         (Handler::Tenant(run), Some(caller)) => {
-            run(handler::Tenant { call, caller, arguments, body, sessions }).await
+            run(handler::Tenant { call, caller, notes, arguments, body, sessions }).await
         }
         (Handler::Admin(metadata, limit, run), None) => {
             let admin = (metadata, limit, run);

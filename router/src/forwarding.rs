@@ -1,17 +1,15 @@
-//! What every front end needs: the caller, its scope and limits, forwarding, and errors.
+//! The router proper: finds the tenant and the scope of a key, admits and counts the request, and
+//! forwards its reads and commands to the tenant's shard.
 //!
-//! Only this module can send requests to shards, so a front end cannot bypass a scope or a limit.
+//! Only this module can send requests to shards, so neither a front end nor an operation on notes
+//! can bypass a scope or a limit. It treats the contents of scrolls as bytes.
 
 pub(crate) mod accounting;
 pub(crate) mod app;
 pub(crate) mod auth;
-pub mod change_feeds;
-pub(crate) mod describe;
+pub(crate) mod cutting;
 pub mod error;
 pub mod forward;
-pub(crate) mod line_ends;
 pub(crate) mod metadata;
 pub(crate) mod request;
 pub(crate) mod response;
-pub(crate) mod scrolls;
-pub(crate) mod transfers;

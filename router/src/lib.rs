@@ -17,18 +17,22 @@
 //! - `front` has the front ends, none of which imports another.
 //! - `notifications` sends problems to a webhook.
 //! - `cluster` runs the status checks, and `tenants_file` follows a tenants file.
-//! - `core` has what the front ends share: keys, shares, scroll operations, forwarding and errors.
+//! - `notes` has the operations on notes: scrolls, files, history, links, merges, search, watches.
+//! - `describe` has the types with which an endpoint describes its parameters and replies.
+//! - `forwarding` is the router proper: keys, namespacing, limits, and the only way to the shards.
 //! - `http` has connections, deadlines, bodies and CORS.
 
 pub mod options;
 pub mod tenants_file;
 
 mod cluster;
-mod core;
+mod describe;
 mod dispatch;
+mod forwarding;
 mod front;
 mod http;
 mod metrics;
+mod notes;
 mod notifications;
 mod openapi;
 mod paths;
@@ -36,12 +40,12 @@ mod routes;
 mod server;
 mod truncate;
 
+pub use cluster::thefts::readmission_message;
+pub use forwarding::{error, forward};
+pub use http::https::{Https, HttpsFiles};
 // Public for tests with the state machine.
 #[doc(hidden)]
-pub use crate::core::change_feeds;
-pub use crate::core::{error, forward};
-pub use cluster::thefts::readmission_message;
-pub use http::https::{Https, HttpsFiles};
+pub use notes::change_feeds;
 pub use options::{HttpsKey, Options, RouterIdentity, WatchedCertificates};
 pub use server::{RouterError, Stop, serve, serve_any};
 pub use tenants_file::{Summary, TenantsFile, TenantsFileError};

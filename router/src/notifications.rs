@@ -28,9 +28,9 @@ use self::settings::Settings;
 use self::webhook::WebhookError;
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{backup, node_subject};
-use crate::core::app::App;
-use crate::core::forward::ForwardError;
-use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::app::App;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::http::date;
 use crate::truncate::truncate;
 

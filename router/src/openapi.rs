@@ -18,12 +18,12 @@ use utoipa::openapi::{
     Paths, RefOr, Required, Schema,
 };
 
-use crate::core::describe::schema::Derived;
-use crate::core::describe::{
+use crate::describe::schema::Derived;
+use crate::describe::{
     Description, IDEMPOTENCY_KEY, OBJECT, Parameter, ParameterLocation, Reply, SCROLL,
     TEXT_OR_JSON, header, reply,
 };
-use crate::core::error::Problem;
+use crate::forwarding::error::Problem;
 use crate::front::admin::tenants::show::TenantInfo;
 use crate::http::response::{self, JSON, Response};
 use crate::paths::BASE;

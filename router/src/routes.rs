@@ -12,9 +12,9 @@ pub(crate) mod table;
 use http::Method;
 use ranch_proto::schema::CallMethod;
 
-use crate::core::describe::Description;
-use crate::core::error::ApiError;
-use crate::core::request::params::{self, Query};
+use crate::describe::Description;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::params::{self, Query};
 use crate::metrics::RouteLabel;
 
 use handler::Handler;

@@ -17,10 +17,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::monitor::Monitor;
-use crate::core::accounting::call_accounting;
-use crate::core::app::App;
-use crate::core::auth::confirmations;
 use crate::dispatch::Router;
+use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::confirmations;
 use crate::http::client_timeouts::Timeouts;
 use crate::http::connection::{Protocol, slow_head_response};
 use crate::http::connection_limit::ConnectionLimit;
@@ -209,7 +209,7 @@ async fn accept_until(
         }
     }
     drop(listener);
-    app.feeds.close();
+    app.stop();
     connections.spawn(notified.shutdown());
     let _ = tokio::time::timeout(CLOSE_NOTICE_TIME, all_ended(&mut connections)).await;
     drop(stopping);

@@ -186,8 +186,9 @@ const ROUTER_LAYERS: &[&str] = &[
     "metrics",
     "http",
     "options",
-    "core",
-    "core::scrolls",
+    "forwarding",
+    "describe",
+    "notes",
     "tenants_file",
     "cluster",
     "notifications",
@@ -489,6 +490,21 @@ fn front_ends_are_independent_and_act_only_for_their_caller() {
             let found = ways.iter().filter(|way| text.contains(**way));
             faults.extend(found.map(|way| format!("{path} uses {way}")));
         }
+    }
+    assert_none(&faults);
+}
+
+/// Unlike the check of the layers, this also finds a path that no `use` names.
+#[test]
+fn forwarding_knows_nothing_about_notes() {
+    let words = ["notes::", "ranch_front_matter", "ranch_markdown", "ranch_merge", "ranch_search"];
+    let mut forwarding = files(&["rs"]);
+    forwarding.retain(|file| file.path.starts_with("router/src/forwarding"));
+    assert!(!forwarding.is_empty(), "the module has moved: change this path");
+    let mut faults = Vec::new();
+    for Source { path, text } in forwarding {
+        let found = words.iter().filter(|word| text.contains(**word));
+        faults.extend(found.map(|word| format!("{path} uses {word}")));
     }
     assert_none(&faults);
 }

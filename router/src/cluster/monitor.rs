@@ -10,7 +10,7 @@ use ranch_proto::GroupId;
 
 use super::shared_query::SharedQuery;
 use super::{clocks, gather};
-use crate::core::app::App;
+use crate::forwarding::app::App;
 use crate::tenants_file::TenantsFile;
 
 pub struct Monitor {

@@ -10,19 +10,18 @@ use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{NodeStatusReply, TenantRecord};
 use ranch_proto::shards::{AnyShards, LeaderTable};
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards};
+use tokio::sync::watch;
 
-use crate::core::accounting::budget::Budget;
-use crate::core::accounting::key_commands::KeyCommands;
-use crate::core::accounting::pending_calls::PendingCalls;
-use crate::core::auth::confirmations::Confirmations;
-use crate::core::auth::tokens::Issuer;
-use crate::core::change_feeds::ChangeFeeds;
-use crate::core::error::ApiError;
-use crate::core::forward::{Forward, ForwardError};
-use crate::core::metadata::wait_for_directory::{DIRECTORY_TIMEOUT, catch_up, wait_for_directory};
-use crate::core::transfers::checksum_cache::ChecksumCache;
-use crate::core::transfers::upload_digests::UploadDigests;
-use crate::core::transfers::upload_writers::UploadWriters;
+use crate::forwarding::accounting::budget::Budget;
+use crate::forwarding::accounting::key_commands::KeyCommands;
+use crate::forwarding::accounting::pending_calls::PendingCalls;
+use crate::forwarding::auth::confirmations::Confirmations;
+use crate::forwarding::auth::tokens::Issuer;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{Forward, ForwardError};
+use crate::forwarding::metadata::wait_for_directory::{
+    DIRECTORY_TIMEOUT, catch_up, wait_for_directory,
+};
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
 use crate::metrics::Metrics;
@@ -42,17 +41,13 @@ pub struct App {
     /// Calls that no leader has counted yet.
     pub pending_calls: PendingCalls,
     pub key_commands: KeyCommands,
-    /// Changes of the tenants that clients watch.
-    pub feeds: ChangeFeeds,
     /// Metrics of this router.
     pub metrics: Arc<Metrics>,
     pub budget: Budget,
-    pub checksums: ChecksumCache,
-    pub upload_digests: UploadDigests,
-    pub upload_writers: UploadWriters,
     /// The id of a running comparison that was polled without it, and the last reply's time.
     pub unnamed_comparison: Mutex<Option<(u64, Instant)>>,
     pub(super) confirmations: Confirmations,
+    stopping: watch::Sender<bool>,
 }
 
 impl App {
@@ -68,16 +63,28 @@ impl App {
             issuer: Issuer::from_config(&options.oauth),
             pending_calls: PendingCalls::default(),
             key_commands: KeyCommands::default(),
-            feeds: ChangeFeeds::default(),
             budget: Budget::new(&options),
-            checksums: ChecksumCache::default(),
-            upload_digests: UploadDigests::default(),
-            upload_writers: UploadWriters::default(),
             unnamed_comparison: Mutex::default(),
             confirmations: Confirmations::default(),
+            stopping: watch::Sender::new(false),
             shards,
             options,
         })
+    }
+
+    /// Ends all watches and long polls. Their clients continue at another router.
+    pub fn stop(&self) {
+        self.stopping.send_replace(true);
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
+    /// Completes when the router stops.
+    pub async fn stopped(&self) {
+        // Cannot fail, because `self` owns the sender.
+        let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
     }
 
     /// This router's copy of the directory.

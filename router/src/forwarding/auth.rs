@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod audit;
 pub(crate) mod confirmations;
 pub(crate) mod open_tenant;
+pub(crate) mod scope;
 pub(crate) mod tokens;
 
 use http::HeaderMap;
@@ -16,8 +17,8 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
 
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, RequestKey, TenantLocation};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, RequestKey, TenantLocation};
 use crate::http::date;
 
 const SQ_KEY: HeaderName = HeaderName::from_static("x-sq-api-key");

@@ -53,7 +53,7 @@ use ranch_proto::schema::{
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
-use crate::core::accounting::call_token;
+use crate::forwarding::accounting::call_token;
 use crate::http::sender::Sender;
 use crate::metrics::Metrics;
 use applied::AppliedIndexes;
@@ -170,7 +170,7 @@ impl<S: Shards> Forward<S> {
         mut command: Command,
     ) -> Result<CommandResult, ForwardError> {
         self.authorize(location, &mut command)?;
-        crate::core::auth::access::note_write();
+        crate::forwarding::auth::access::note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
         if command.ops.first().is_some_and(|op| op.uploaded.is_some()) {
             return Box::pin(self.adopt(location, command)).await;
@@ -257,7 +257,7 @@ impl<S: Shards> Forward<S> {
 
     /// Executes a command of the meta group.
     pub async fn meta(&self, command: MetaCommand) -> Result<MetaResult, ForwardError> {
-        crate::core::auth::access::note_write();
+        crate::forwarding::auth::access::note_write();
         let body = request::Body::Meta(Box::new(command));
         let meta = TenantLocation::of_group(GroupId::META);
         match self.send(meta, body, RequestKind::Write, self.deadline).await? {

@@ -1,6 +1,5 @@
-//! What responses share: their pieces, length, compression and version headers.
+//! What responses share: their pieces, length and compression.
 
 pub(crate) mod compression;
 pub(crate) mod known_length;
 pub(crate) mod output;
-pub(crate) mod version_info;

@@ -19,9 +19,9 @@ use ranch_api::admin::{ClusterResponse, Task};
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{handover, node_statuses};
-use crate::core::describe::{self, Description, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{self, Description, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
 
 pub async fn status(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiError> {

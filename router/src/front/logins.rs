@@ -5,11 +5,11 @@ use http::{HeaderMap, StatusCode};
 use ranch_api::logins::{self, KeyProof, ListedMachine, RouterList};
 use ranch_net::tls::Certificate;
 
-use crate::core::app::App;
-use crate::core::auth::{self, confirmations};
-use crate::core::describe::{Description, FLAG, STRING, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::params::Query;
+use crate::describe::{Description, FLAG, STRING, json, query};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::{self, confirmations};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::params::Query;
 use crate::http::response::{self, Response};
 
 pub async fn routers(

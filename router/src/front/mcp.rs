@@ -28,14 +28,15 @@ use rmcp::model::{
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::request::params::Query;
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::Query;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::Notes;
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 use protocol::{Era, Message, Request};
@@ -80,6 +81,7 @@ static SERVER: LazyLock<InitializeResult> = LazyLock::new(|| {
 pub async fn respond(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     sessions: &Arc<Sessions>,
     body: Incoming,
 ) -> Result<Response, ApiError> {
@@ -88,11 +90,11 @@ pub async fn respond(
         return Ok(refuse(StatusCode::FORBIDDEN, None, error));
     }
     if call.method == Method::GET {
-        return subscriptions::open(call, caller, sessions);
+        return subscriptions::open(call, caller, notes, sessions);
     }
     let body = body::read(call, Some(caller), body, LIMIT).await?;
     let (message, mut share) = body.parse(call, |body| Message::parse(&body)).await?;
-    let mut response = respond_to(call, caller, sessions, message).await?;
+    let mut response = respond_to(call, caller, notes, sessions, message).await?;
     // The response needs memory, too: it repeats the id of its request, and a stream keeps its
     // subscriptions.
     let length = response.body().known_length().unwrap_or(0) as u64;
@@ -106,6 +108,7 @@ pub async fn respond(
 async fn respond_to(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     sessions: &Arc<Sessions>,
     message: Message,
 ) -> Result<Response, ApiError> {
@@ -123,7 +126,7 @@ async fn respond_to(
     let call = Call { query: &query, ..*call };
     let Request { id, method, params } = request;
     if method == "subscriptions/listen" && era == Era::Modern {
-        let opened = subscriptions::listen(&call, caller, &id, &params).await;
+        let opened = subscriptions::listen(&call, caller, notes, &id, &params).await;
         return Ok(opened.unwrap_or_else(|error| refuse(StatusCode::OK, Some(id), error)));
     }
     let _pages = if matches!(method.as_str(), "resources/list" | "resources/read") {
@@ -131,7 +134,7 @@ async fn respond_to(
     } else {
         None
     };
-    Ok(match result(&call, caller, sessions, era, &method, params).await {
+    Ok(match result(&call, caller, notes, sessions, era, &method, params).await {
         Ok(result) => {
             let result = JsonRpcResponse {
                 jsonrpc: rmcp::model::JsonRpcVersion2_0,
@@ -157,6 +160,7 @@ async fn respond_to(
 async fn result(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     sessions: &Arc<Sessions>,
     era: Era,
     method: &str,
@@ -181,7 +185,7 @@ async fn result(
             let tools = ListToolsResult::with_all_items(tools::list(caller.may_write));
             members(&tools.with_ttl_ms(KEEP_MS).with_cache_scope(CacheScope::Private))
         }
-        ("tools/call", _) => members(&tools::call(call, caller, params).await?),
+        ("tools/call", _) => members(&tools::call(call, caller, notes, params).await?),
         ("resources/list", _) => members(&resources::list(call, caller).await?),
         ("resources/templates/list", _) => members(&resources::templates()),
         ("resources/read", _) => members(&resources::read(call, caller, era, &params).await?),

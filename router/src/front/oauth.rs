@@ -2,7 +2,7 @@
 //! a scoped key that never exceeds the key that a person enters on the consent page.
 //!
 //! Everything that a later request needs is in the directory or in a sealed text
-//! ([`crate::core::auth::tokens`]), so each step may reach another router. A request reaches the
+//! ([`crate::forwarding::auth::tokens`]), so each step may reach another router. A request reaches the
 //! meta group only with a valid key, code or token.
 
 mod authorize;
@@ -29,13 +29,13 @@ use ranch_proto::{Directory, RequestId};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-use crate::core::auth;
-use crate::core::auth::tokens::Issuer;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
+use crate::forwarding::auth;
+use crate::forwarding::auth::tokens::Issuer;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 use crate::paths::MCP;

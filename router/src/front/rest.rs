@@ -25,26 +25,28 @@ use ranch_api::ranges::RangeReport;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::Scroll;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     AT, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
     IF_UNMODIFIED_SINCE, P, S, SCROLL, STALE, query, reply, text, text_or_json,
 };
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::request::params::path_argument;
-use crate::core::scrolls::attributes::{EXECUTABLE, MTIME_MS};
-use crate::core::scrolls::authors::BY;
-use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
-use crate::core::scrolls::merge::{self, MERGE_BASE};
-use crate::core::scrolls::past::{self, AS_OF, MOMENT};
-use crate::core::scrolls::{self, ScrollAddress, preconditions};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::path_argument;
 use crate::front::rest::ranges::{
     CONTINUES, DRY_RUN, ONLY_OPERATION, PROGRESS, RECURSIVE, SKIP_LOST, UNTIL,
 };
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::Notes;
+use crate::notes::attributes::{EXECUTABLE, MTIME_MS};
+use crate::notes::authors::BY;
+use crate::notes::expiry::{self, KEEP_TTL, TTL_S};
+use crate::notes::merge::{self, MERGE_BASE};
+use crate::notes::past::{self, AS_OF, MOMENT};
+use crate::notes::preconditions;
+use crate::notes::scrolls::{self, ScrollAddress};
 
 /// The scroll that a path argument and the parameter `p` name.
 pub fn address(call: &Call<'_>, argument: &str) -> Result<ScrollAddress, ApiError> {
@@ -89,6 +91,7 @@ pub async fn delete(
 pub async fn restore(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     argument: &str,
 ) -> Result<Response, ApiError> {
     let argument = path_argument(argument)?;
@@ -96,7 +99,7 @@ pub async fn restore(
         return Box::pin(ranges::restore(call, caller, &argument)).await;
     }
     scrolls::reject_empty_phext("p", call.query.get("p"))?;
-    history::restore(call, caller, decoded_address(call, &argument)?).await
+    history::restore(call, caller, notes, decoded_address(call, &argument)?).await
 }
 
 pub async fn read(call: &Call<'_>, caller: &Caller, argument: &str) -> Result<Response, ApiError> {

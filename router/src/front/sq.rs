@@ -9,18 +9,19 @@ use ranch_proto::schema::{Profile, op::Kind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     self, C, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, P, Parameter, S, SCROLL, STALE,
     query, text,
 };
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
-use crate::core::scrolls::{self, Change, ScrollAddress, history, past};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::body::Incoming;
 use crate::http::negotiate;
 use crate::http::response::{self, Response};
+use crate::notes::expiry::{self, KEEP_TTL, TTL_S};
+use crate::notes::scrolls::{self, Change, ScrollAddress};
+use crate::notes::{history, past};
 
 #[derive(Serialize, ToSchema)]
 struct Version {

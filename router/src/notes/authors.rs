@@ -7,11 +7,11 @@ use ranch_api::ranges::Obstacle;
 use ranch_proto::Directory;
 use ranch_proto::schema::{self, Difference, KeyRecord};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{Parameter, STRING, query};
-use crate::core::error::ApiError;
-use crate::core::forward::AGENT;
-use crate::core::request::call::Call;
+use crate::describe::{Parameter, STRING, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::AGENT;
+use crate::forwarding::request::call::Call;
 
 pub const BY: Parameter = query(
     "by",

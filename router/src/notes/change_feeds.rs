@@ -24,7 +24,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use ranch_proto::limit::Limit;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
 pub use change::SharedChange;
@@ -42,7 +42,6 @@ const WAITING_MAX: usize = 2_048;
 pub struct ChangeFeeds {
     feeds: Mutex<HashMap<FeedKey, Weak<Feed>>>,
     waiting: Semaphore,
-    closed: watch::Sender<bool>,
 }
 
 /// What a feed contains.
@@ -64,11 +63,7 @@ pub struct Feed {
 
 impl Default for ChangeFeeds {
     fn default() -> Self {
-        Self {
-            feeds: Mutex::default(),
-            waiting: Semaphore::new(WAITING_MAX),
-            closed: watch::Sender::new(false),
-        }
+        Self { feeds: Mutex::default(), waiting: Semaphore::new(WAITING_MAX) }
     }
 }
 
@@ -102,23 +97,6 @@ impl ChangeFeeds {
     /// Permits a reader to wait at a shard; `None` if too many do.
     pub fn permit_to_wait(&self) -> Option<SemaphorePermit<'_>> {
         self.waiting.try_acquire().ok()
-    }
-
-    /// Ends all watches, because the router stops. Their clients continue at another router.
-    pub fn close(&self) {
-        self.closed.send_replace(true);
-    }
-
-    /// Whether the router is stopping.
-    pub fn is_closed(&self) -> bool {
-        *self.closed.borrow()
-    }
-
-    /// Completes when the router stops.
-    pub async fn closed(&self) {
-        let mut closed = self.closed.subscribe();
-        // Cannot fail, because `self` owns the sender.
-        let _ = closed.wait_for(|closed| *closed).await;
     }
 }
 

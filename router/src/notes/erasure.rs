@@ -3,10 +3,10 @@
 use ranch_proto::schema::{RangeOp, ScanScrolls};
 use ranch_proto::{Coordinate, Pattern};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::pages::Pages;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::notes::pages::Pages;
 
 /// The path of a scroll, read as a pattern.
 pub struct OtherReading {

@@ -11,11 +11,10 @@ use ranch_proto::schema::{self, RangeOp, ReadRequest, ScanScrolls, op, read_repl
 use ranch_proto::scope::{RULES_MAX, Scope};
 use ranch_proto::{Coordinate, Pattern};
 
-use super::scope;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::TenantLocation;
-use crate::core::request::call::Call;
+use crate::forwarding::auth::{Caller, scope};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::TenantLocation;
+use crate::forwarding::request::call::Call;
 
 /// Scrolls of each rule whose new addresses are checked.
 const CHECKED_MAX: u32 = 1_000;

@@ -2,9 +2,9 @@
 
 use http::header::{HeaderName, HeaderValue};
 
-use crate::core::describe::{self, Parameter, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{self, Parameter, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::Response;
 
 /// Seconds until a scroll expires.

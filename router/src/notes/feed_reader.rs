@@ -14,14 +14,14 @@ use ranch_proto::schema::{ChangesReply, ListChanges};
 use tokio::time::Instant;
 
 use super::watcher::read_changes;
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::accounting::tenant_loads;
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::change_feeds::{Delivery, Window};
-use crate::core::forward::ForwardError;
-use crate::core::request::context::RequestContext;
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::accounting::tenant_loads;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::context::RequestContext;
 use crate::http::SMALL_BYTES;
+use crate::notes::change_feeds::{ChangeFeeds, Delivery, Window};
 
 /// Maximum time that a reader waits at a shard for the next change.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -43,19 +43,22 @@ const SLICE_WORK: u64 = 2_000_000;
 /// Adds the changes of a tenant to a window as they happen. Returns when they cannot be read any
 /// more. The reader serves all keys of the tenant, so the filters of the window apply the scopes.
 pub fn follow(
-    app: Arc<App>,
-    mut caller: Caller,
+    app: &Arc<App>,
+    feeds: &Arc<ChangeFeeds>,
+    caller: &Caller,
     texts: bool,
     window: Window,
-) -> impl Future<Output = ()> {
+) -> impl Future<Output = ()> + use<> {
+    let (app, feeds, mut caller) = (Arc::clone(app), Arc::clone(feeds), caller.clone());
     caller.shard.key = None;
     let account = Some((app.metrics.tenants.clone(), caller.tenant.clone()));
     let context = RequestContext { account, ..RequestContext::default() };
-    context.scope(Reader { app, caller, texts, window }.run())
+    context.scope(Reader { app, feeds, caller, texts, window }.run())
 }
 
 struct Reader {
     app: Arc<App>,
+    feeds: Arc<ChangeFeeds>,
     caller: Caller,
     texts: bool,
     window: Window,
@@ -63,7 +66,7 @@ struct Reader {
 
 impl Reader {
     async fn run(self) {
-        let Self { app, caller, texts, window } = &self;
+        let Self { app, feeds, caller, texts, window } = &self;
         let (mut generation, mut reserved) = (0, None);
         let (mut old_end, mut old_since) = (window.end(), Instant::now());
         loop {
@@ -71,7 +74,7 @@ impl Reader {
                 window.drop_until(old_end);
                 (old_end, old_since) = (window.end(), Instant::now());
             }
-            let permit = app.feeds.permit_to_wait();
+            let permit = feeds.permit_to_wait();
             let wait = match &permit {
                 Some(_) => WAIT_MAX.min(app.options.request_deadline / 2),
                 None => Duration::ZERO,

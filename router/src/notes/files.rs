@@ -15,17 +15,17 @@ use ranch_proto::sizes::PIECE_BYTES;
 use ranch_proto::{Coordinate, ScrollType, media_type};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::version_info;
-use crate::core::scrolls::ScrollAddress;
-use crate::core::scrolls::followed::FollowedVersion;
-use crate::core::scrolls::history::{self, Part};
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::http::SMALL_BYTES;
 use crate::http::response::Response;
+use crate::notes::followed::FollowedVersion;
+use crate::notes::history::{self, Part};
+use crate::notes::scrolls::ScrollAddress;
+use crate::notes::source::Source;
+use crate::notes::version_info;
 
 /// The media type of a file. Responses about texts lack it.
 const MEDIA_TYPE: HeaderName = HeaderName::from_static("x-ranch-media-type");

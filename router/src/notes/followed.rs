@@ -7,8 +7,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::schema::{ChangesReply, ListChanges, Scroll, read_reply, read_request};
 
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::forward::ForwardError;
+use crate::notes::source::Source;
 
 /// Number of the latest revisions in which a moved scroll is searched.
 const RECENT_REVISIONS: u64 = 50_000;

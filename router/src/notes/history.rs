@@ -14,15 +14,16 @@ use ranch_proto::schema::{
     get_version::At, read_reply, read_request,
 };
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::params::Query;
-use crate::core::response::version_info;
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{ScrollAddress, authors, past};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::Query;
 use crate::http::date;
+use crate::notes::scrolls::ScrollAddress;
+use crate::notes::source::Source;
+use crate::notes::version_info;
+use crate::notes::{authors, past};
 
 /// Maximum versions on a page.
 pub const VERSIONS_MAX: u64 = 1_000;

@@ -25,12 +25,12 @@ use ranch_proto::schema::{
 use tokio::time::Instant;
 
 use self::plan::{Entry, NOTE_BYTES_MAX, Plan};
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::notes::source::Source;
 
 /// Time after which a move with links reports its progress. Clients wait 30 s for a response.
 pub const PLANNING_TIMEOUT: Duration = Duration::from_secs(25);

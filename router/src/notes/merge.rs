@@ -14,13 +14,14 @@ use ranch_proto::schema::{Op, OpResult, get_version::At, op::Kind};
 use tokio::time::Instant;
 
 use super::preconditions::{Alternatives, NO_REVISION};
-use super::{ScrollAddress, attributes, history};
-use crate::core::auth::Caller;
-use crate::core::describe::{NUMBER, Parameter, query};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::hash::hash;
+use super::scrolls::{self, ScrollAddress};
+use super::{attributes, history};
+use crate::describe::{NUMBER, Parameter, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::hash::hash;
 use crate::http::body::Incoming;
 use crate::http::response::Response;
 
@@ -49,9 +50,9 @@ pub async fn respond(
     body: Incoming,
 ) -> Result<Response, ApiError> {
     let (base, attributes) = (call.query.number("merge_base")?, attributes::of_query(call)?);
-    let text = super::text(call, caller, body).await?;
+    let text = scrolls::text(call, caller, body).await?;
     let kind = if text.is_empty() { Kind::Delete } else { Kind::Write };
-    let (op, _) = super::requested_op(call, kind, address.phext.clone(), &address.coordinate)?;
+    let (op, _) = scrolls::requested_op(call, kind, address.phext.clone(), &address.coordinate)?;
     if base.is_none() || op.if_revision.is_some() {
         let expected = "a revision, given without If-Match and If-None-Match";
         return Err(ApiError::BadParameter { field: "merge_base", expected });
@@ -61,7 +62,8 @@ pub async fn respond(
     let Written { result, is_merged } = write(call, caller, &address, op).await?;
     let sentence = |bytes| format!("Updated {} bytes", if kind == Kind::Write { bytes } else { 0 });
     let scroll_type = if kind == Kind::Write { ScrollType::Text } else { result.scroll_type() };
-    let mut response = super::changed(caller, &address.coordinate, &result, scroll_type, sentence);
+    let mut response =
+        scrolls::changed(caller, &address.coordinate, &result, scroll_type, sentence);
     if is_merged {
         response.headers_mut().insert(MERGED, HeaderValue::from_static("true"));
     }
@@ -75,9 +77,9 @@ pub async fn write(
     address: &ScrollAddress,
     op: Op,
 ) -> Result<Written, ApiError> {
-    let apply = |op, idempotency| super::apply(call, caller, op, Alternatives::None, idempotency);
+    let apply = |op, idempotency| scrolls::apply(call, caller, op, Alternatives::None, idempotency);
     let mut idempotency =
-        super::idempotency_of(call, caller, &op, None, &Alternatives::None).await?;
+        scrolls::idempotency_of(call, caller, &op, None, &Alternatives::None).await?;
     let mut refusal = match apply(op.clone(), idempotency.clone()).await {
         Ok(result) => return Ok(Written { result, is_merged: false }),
         Err(error) => error,

@@ -8,10 +8,10 @@ use ranch_proto::schema::{
 };
 use tokio::time::Instant;
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::notes::scrolls;
 
 /// Pause before an operation that has not advanced is read again.
 const POLL_PAUSE: Duration = Duration::from_millis(50);
@@ -33,7 +33,7 @@ pub async fn wait(
     let (deadline, mut last) = (Instant::now() + time, None);
     loop {
         let found = read(call, caller, id.clone()).await?.pop();
-        let is_over = Instant::now() >= deadline || call.app.feeds.is_closed();
+        let is_over = Instant::now() >= deadline || call.app.is_stopping();
         if is_over || !found.as_ref().is_some_and(RangeProgress::is_running) {
             return Ok(found);
         }

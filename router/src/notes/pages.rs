@@ -12,14 +12,14 @@ use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll, TenantRecord, read_reply, read_request};
 use ranch_proto::sizes::{SCROLL_MAX, parts_of};
 
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::response::{self, Response};
+use crate::notes::source::Source;
 
 /// Page size in bytes, unless the scan has its own limit. Decoded and rendered, a page is several
 /// times as large.

@@ -12,16 +12,16 @@ use ranch_proto::Coordinate;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{Difference, ListChanges, ResolveMoment, read_reply, read_request};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{Parameter, query};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::params::Query;
-use crate::core::scrolls;
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{history, watcher};
+use crate::describe::{Parameter, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::Query;
 use crate::http::date;
+use crate::notes::scrolls;
+use crate::notes::source::Source;
+use crate::notes::{history, watcher};
 
 /// Maximum lead of a client's clock over the router's, in milliseconds.
 const CLOCK_LEAD_MS_MAX: u64 = 300_000;

@@ -5,8 +5,8 @@ use ranch_proto::Coordinate;
 use ranch_proto::phext::DELIMITERS;
 use ranch_proto::schema::Scroll;
 
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::pages::{self};
+use crate::forwarding::forward::ForwardError;
+use crate::notes::pages::{self};
 
 /// Bytes of a chunk, except the last.
 pub const PIECE_BYTES: usize = 64 * 1024;

@@ -7,10 +7,10 @@ use ranch_proto::sizes::SCROLL_COST;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::scroll_counts;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::forward::ForwardError;
 use crate::http::date;
+use crate::notes::scroll_counts;
+use crate::notes::source::Source;
 
 #[derive(Serialize, ToSchema)]
 pub struct Phext {

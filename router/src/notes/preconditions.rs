@@ -12,12 +12,13 @@ use http::header::{
     IF_UNMODIFIED_SINCE,
 };
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::{ScrollAddress, history};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::entity_tag::EntityTag;
+use crate::notes::history;
+use crate::notes::scrolls::ScrollAddress;
 
 /// No scroll has this revision.
 pub const NO_REVISION: u64 = u64::MAX;

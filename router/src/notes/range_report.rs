@@ -13,11 +13,11 @@ use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, Erasure, RangeOp, RangeProgress};
 
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::past::{self, printed};
-use crate::core::scrolls::{authors, links};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
 use crate::http::date;
+use crate::notes::past::{self, printed};
+use crate::notes::{authors, links};
 
 /// Describes an operation that its leader runs or has run.
 pub fn operation(mut progress: RangeProgress) -> Result<Operation, ForwardError> {

@@ -10,9 +10,9 @@ use ranch_proto::schema::{
 };
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::forward::ForwardError;
+use crate::notes::source::Source;
 
 /// Memory of a count and of its copies in a response, besides its names, in bytes.
 const COUNT_BYTES: usize = 400;

@@ -1,33 +1,6 @@
 //! Single scrolls: their addresses, reading and changing them. All endpoints for single scrolls use
 //! this, so that limits, conditions and headers are the same everywhere.
 
-pub(crate) mod attributes;
-pub(crate) mod authors;
-mod erasure;
-pub(crate) mod exclusions;
-pub(crate) mod expiry;
-mod feed_reader;
-pub(crate) mod files;
-mod followed;
-pub(crate) mod history;
-pub(crate) mod links;
-pub(crate) mod merge;
-pub(crate) mod operations;
-pub(crate) mod pages;
-pub(crate) mod past;
-pub(crate) mod phext_text;
-pub(crate) mod phexts;
-pub(crate) mod preconditions;
-pub(crate) mod range_report;
-pub(crate) mod scope;
-pub(crate) mod scroll_counts;
-pub(crate) mod search;
-pub(crate) mod source;
-pub(crate) mod steps;
-pub(crate) mod uploads;
-pub(crate) mod usage;
-pub(crate) mod watcher;
-
 use std::pin::pin;
 use std::time::Instant;
 
@@ -41,19 +14,20 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{Coordinate, RequestId, ScrollType};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::request::hash::hash;
-use crate::core::request::params::Query;
-use crate::core::scrolls::expiry::Lifetime;
-use crate::core::scrolls::preconditions::{Alternatives, NO_REVISION};
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::hash::hash;
+use crate::forwarding::request::params::Query;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::expiry::{self, Lifetime};
+use crate::notes::preconditions::{self, Alternatives, NO_REVISION};
+use crate::notes::source::Source;
+use crate::notes::{attributes, files, history};
 
 /// The revision that a write produced.
 pub const REVISION: HeaderName = HeaderName::from_static("x-ranch-revision");
@@ -307,7 +281,7 @@ pub async fn repeat(
 
 /// An operation without contents, with the condition and the expiry of the request. The second
 /// value has further revisions that the condition accepts.
-fn requested_op(
+pub(super) fn requested_op(
     call: &Call<'_>,
     kind: Kind,
     phext: String,
@@ -328,7 +302,7 @@ fn requested_op(
 }
 
 /// The Idempotency-Key of a request that changes one scroll, if it has one.
-async fn idempotency_of(
+pub(super) async fn idempotency_of(
     call: &Call<'_>,
     caller: &Caller,
     op: &Op,
@@ -352,7 +326,7 @@ async fn idempotency_of(
 }
 
 /// The response to a change of one scroll.
-fn changed(
+pub(super) fn changed(
     caller: &Caller,
     coordinate: &Coordinate,
     result: &OpResult,

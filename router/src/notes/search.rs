@@ -13,12 +13,12 @@ use ranch_search::{
     QUERY_BYTES_MAX, Request, SimilaritySearch, with_prefix,
 };
 
-use crate::core::accounting::call_accounting;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::notes::source::Source;
 
 /// Maximum time of a search.
 const TIME_MAX: Duration = Duration::from_secs(2);

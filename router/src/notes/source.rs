@@ -14,14 +14,14 @@ use ranch_proto::schema::{
 };
 use ranch_proto::sizes::{PIECE_BYTES, SCROLL_MAX};
 
-use crate::core::accounting::budget::Budget;
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, ReadSeries, TenantLocation};
-use crate::core::request::call::Call;
-use crate::core::scrolls;
+use crate::forwarding::accounting::budget::Budget;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, ReadSeries, TenantLocation};
+use crate::forwarding::request::call::Call;
 use crate::http::SMALL_BYTES;
+use crate::notes::scrolls;
 
 /// Parts of a text that are requested at once from a nearby replica.
 const IN_FLIGHT: usize = 4;

@@ -24,14 +24,14 @@ use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
-use crate::core::auth::{Caller, audit};
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, waits_for_conflict};
-use crate::core::request::call::Call;
-use crate::core::scrolls::erasure::OtherReading;
-use crate::core::scrolls::links::{self, LinkPlanner};
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{self, authors, exclusions, history, operations, past, range_report};
+use crate::forwarding::auth::{Caller, audit};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, waits_for_conflict};
+use crate::forwarding::request::call::Call;
+use crate::notes::erasure::OtherReading;
+use crate::notes::links::{self, LinkPlanner};
+use crate::notes::source::Source;
+use crate::notes::{authors, exclusions, history, operations, past, range_report, scrolls};
 
 /// Maximum moves in one list.
 const LISTED_MAX: usize = 1_000;

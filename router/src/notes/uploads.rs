@@ -6,7 +6,9 @@
 //! An upload belongs to one key and one address. See decision 008.
 
 mod begin;
+pub(crate) mod digests;
 mod ranges;
+pub(crate) mod writers;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,16 +26,17 @@ use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedCon
 use ranch_proto::shards::AnyShards;
 use ranch_proto::sizes::PIECE_BYTES;
 
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::{Forward, UploadId};
-use crate::core::request::call::Call;
-use crate::core::scrolls::files::Download;
-use crate::core::scrolls::source::PARTS_IN_FLIGHT_MAX;
-use crate::core::scrolls::{self, ScrollAddress};
-use crate::core::transfers::cutting::{self, GROUP_BYTES_MAX};
-use crate::core::transfers::upload_digests::{Digest, SharedDigest};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::cutting::{self, GROUP_BYTES_MAX};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{Forward, UploadId};
+use crate::forwarding::request::call::Call;
+use crate::notes::Notes;
+use crate::notes::files::Download;
+use crate::notes::scrolls::{self, ScrollAddress};
+use crate::notes::source::PARTS_IN_FLIGHT_MAX;
+use digests::{Digest, SharedDigest};
 use ranges::{Run, gaps};
 
 /// Maximum length of the name of an upload, in bytes.
@@ -72,24 +75,29 @@ pub fn named(
 
 impl<'a> Upload<'a> {
     /// Finds an upload that a client has begun.
-    pub async fn find(call: &Call<'a>, id: UploadId) -> Result<Option<Self>, ApiError> {
+    pub async fn find(
+        call: &Call<'a>,
+        notes: &Notes,
+        id: UploadId,
+    ) -> Result<Option<Self>, ApiError> {
         let state = call.app.forward.read_upload(&id, None).await?.upload;
-        Ok(state.map(|state| Self::new(call, id, state, true)))
+        Ok(state.map(|state| Self::new(call, notes, id, state, true)))
     }
 
     /// Continues the upload of a client, or begins it if the quota has room.
     pub async fn open(
         call: &Call<'a>,
         caller: &Caller,
+        notes: &Notes,
         address: &ScrollAddress,
         id: UploadId,
         length: u64,
     ) -> Result<Self, ApiError> {
-        let upload = if let Some(upload) = Self::find(call, id.clone()).await? {
+        let upload = if let Some(upload) = Self::find(call, notes, id.clone()).await? {
             upload
         } else {
             let state = Box::pin(begin::resumable(call, caller, address, &id, length)).await?;
-            Self::new(call, id, state, true)
+            Self::new(call, notes, id, state, true)
         };
         if upload.length() != length {
             return Err(ApiError::UploadSize { size: upload.length() });
@@ -101,19 +109,26 @@ impl<'a> Upload<'a> {
     pub async fn temporary(
         call: &Call<'a>,
         caller: &Caller,
+        notes: &Notes,
         length: u64,
     ) -> Result<Self, ApiError> {
         let first = AddParts { length, replaced_bytes: length, ..AddParts::default() };
         let id = UploadId::random(caller.shard, &caller.tenant);
         let state = begin::state_of(call.forward().add_parts(&id, first).await?)?;
-        Ok(Self::new(call, id, state, false))
+        Ok(Self::new(call, notes, id, state, false))
     }
 
-    fn new(call: &Call<'a>, id: UploadId, state: schema::Upload, is_resumable: bool) -> Self {
+    fn new(
+        call: &Call<'a>,
+        notes: &Notes,
+        id: UploadId,
+        state: schema::Upload,
+        is_resumable: bool,
+    ) -> Self {
         let (app, forward) = (call.app, call.forward());
         let schema::Upload { number, length, received } = state;
         let command = AddParts { number, length, is_resumable, ..AddParts::default() };
-        let (digest, window) = app.upload_digests.of(&id, number, app.forward.upload_window(&id));
+        let (digest, window) = notes.upload_digests.of(&id, number, forward.upload_window(&id));
         Self { app, forward, id, command, received: Mutex::new(received), digest, window }
     }
 

@@ -3,10 +3,10 @@
 use ranch_api::usage::{TenantStorage, TenantUsage};
 use ranch_proto::schema::{self, ReadRequest, read_reply, read_request};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::TenantLocation;
-use crate::core::request::call::Call;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::TenantLocation;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 
 /// Reads the usage of the caller's tenant. A key with a scope gets no sizes, because they would

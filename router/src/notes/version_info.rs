@@ -4,7 +4,7 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use ranch_proto::hex;
 use ranch_proto::schema::{Attributes, Change, Scroll};
 
-use crate::core::request::body_hash;
+use crate::forwarding::request::body_hash;
 
 const MTIME_HEADER: HeaderName = HeaderName::from_static("x-ranch-mtime-ms");
 const EXECUTABLE_HEADER: HeaderName = HeaderName::from_static("x-ranch-executable");

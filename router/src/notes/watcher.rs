@@ -12,15 +12,17 @@ use ranch_proto::scope::Scope;
 use tokio::time::Instant;
 
 use super::feed_reader::follow;
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::change_feeds::{
-    Cursor, Feed, FeedKey, Filter, Position, Prefix, Recent, SharedChange, Subscription,
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::notes::Notes;
+use crate::notes::change_feeds::{
+    ChangeFeeds, Cursor, Feed, FeedKey, Filter, Position, Prefix, Recent, SharedChange,
+    Subscription,
 };
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
 
 /// Maximum changes on a page that is read for one client. The page is in memory while it is sent.
 const PAGE: u32 = 256;
@@ -32,6 +34,7 @@ const SMALL_PIECE_BYTES: usize = 1 << 10;
 /// Follows the changes of a tenant for one client.
 pub struct Watcher {
     app: Arc<App>,
+    feeds: Arc<ChangeFeeds>,
     caller: Caller,
     position: Position,
     wanted: Wanted,
@@ -72,6 +75,7 @@ impl Watcher {
     pub fn new(
         call: &Call<'_>,
         caller: &Caller,
+        notes: &Notes,
         from: Cursor,
         list: ListChanges,
         pattern: Pattern,
@@ -80,6 +84,7 @@ impl Watcher {
         let filter = Filter::of_pattern(&list.phext, pattern, scope(call.app, caller)?);
         Ok(Self {
             app: Arc::clone(call.app),
+            feeds: Arc::clone(&notes.feeds),
             caller: caller.clone(),
             wanted: Wanted::Matches(list.phext.clone()),
             position: Position::new(from, ListChanges { limit: PAGE, ..list }),
@@ -150,7 +155,7 @@ impl Watcher {
         let (_, subscription) = self.feed.insert(joined);
         let waited = tokio::select! {
             biased;
-            () = self.app.feeds.closed() => Waited::End,
+            () = self.app.stopped() => Waited::End,
             has_changes = subscription.wait(revision) => {
                 return if has_changes { Waited::Changes } else { Waited::End };
             }
@@ -233,9 +238,9 @@ impl Watcher {
     fn join(&self) -> (Arc<Feed>, Subscription) {
         let texts = self.position.wants_texts();
         let (tenant, generation) = (self.caller.tenant.clone(), self.caller.shard.generation);
-        let start = |window| follow(Arc::clone(&self.app), self.caller.clone(), texts, window);
+        let start = |window| follow(&self.app, &self.feeds, &self.caller, texts, window);
         let key = FeedKey { tenant, generation, texts };
-        let feed = self.app.feeds.join(key, self.revision(), start);
+        let feed = self.feeds.join(key, self.revision(), start);
         let subscription = feed.subscribe(&self.filter);
         (feed, subscription)
     }

@@ -9,14 +9,15 @@ use http::HeaderMap;
 use super::index::Arguments;
 use super::table::Inline;
 use crate::cluster::monitor::Monitor;
-use crate::core::app::App;
-use crate::core::auth::{Caller, Identity};
-use crate::core::error::ApiError;
-use crate::core::request::body::BodyLimit;
-use crate::core::request::call::Call;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::{Caller, Identity};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::BodyLimit;
+use crate::forwarding::request::call::Call;
 use crate::front::{mcp, oauth};
 use crate::http::body::Incoming;
 use crate::http::response::Response;
+use crate::notes::Notes;
 
 pub type Outcome = Result<Response, ApiError>;
 pub type RunAdmin = fn(Admin<'_>) -> BoxFuture<'_, Outcome>;
@@ -58,6 +59,7 @@ pub enum Body {
 pub struct Tenant<'a> {
     pub call: &'a Call<'a>,
     pub caller: &'a Caller,
+    pub notes: &'a Notes,
     pub arguments: Arguments<'a>,
     /// Not read yet, because its limit may depend on the tenant and on the parameters.
     pub body: Incoming,

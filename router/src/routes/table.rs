@@ -36,11 +36,10 @@ use super::Upgrade::{Serves, Waits};
 use super::handler::Body::{self, Ignored, UpTo};
 use super::handler::Metadata::{Current, Stale};
 use super::{Dialect, Effect, Endpoint, Route, handler, syntax};
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES as PAGE;
-use crate::core::describe::UNLISTED;
-use crate::core::request::body::BodyLimit;
-use crate::core::request::params::path_argument;
-use crate::core::scrolls::steps::Transfer;
+use crate::describe::UNLISTED;
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES as PAGE;
+use crate::forwarding::request::body::BodyLimit;
+use crate::forwarding::request::params::path_argument;
 use crate::front::admin::backup::{self, last, schedules};
 use crate::front::admin::growth::{plan, settings, tenant_move};
 use crate::front::admin::lifecycle::{self, certificate, recover, token, upgrade};
@@ -59,6 +58,7 @@ use crate::front::rest::{
 use crate::front::sq::{self, coordinate_for_text, whole};
 use crate::front::{logins, mcp};
 use crate::metrics::RouteLabel::{self, Admin, Call, Files, Health, Metrics, Parts, Uploads};
+use crate::notes::steps::Transfer;
 use crate::openapi;
 
 const OTHER: RouteLabel = Call(Unspecified);
@@ -99,7 +99,7 @@ syntax::routes! {
 
     // Single scrolls, with the address in the path.
     ["/api/v2/"] { audience: Tenants, compression: Gzip, upgrade: Waits }
-    inputs Tenant { call, caller, body, arguments: [c, _], .. }
+    inputs Tenant { call, caller, notes, body, arguments: [c, _], .. }
     path                [label,         dialect,             preconditions, memory]
     "read/{*c}"         [Call(Read),    StrictWith(&["at"]), Handled,       With("at", PAGE)]
         GET|HEAD Reads  rest::READ       => rest::read(call, caller, c), inline Read;
@@ -108,7 +108,7 @@ syntax::routes! {
     "delete/{*c}"       [Call(Delete),  STRICT_DELETE,       Handled,       Zero]
         DELETE   Writes rest::DELETE     => rest::delete(call, caller, c), inline Delete;
     "restore/{*c}"      [Call(Restore), Strict,              Handled,       Always(PAGE)]
-        POST     Writes rest::RESTORE    => rest::restore(call, caller, c);
+        POST     Writes rest::RESTORE    => rest::restore(call, caller, notes, c);
     "history/{*c}"      [Call(History), Strict,              Rejected,      Always(PAGE / 8)]
         GET|HEAD Reads  history::LIST    => history::history(call, caller, address(call, c)?);
         DELETE   Writes ranges::ERASE    => ranges::erase_history(call, caller, c);
@@ -116,17 +116,19 @@ syntax::routes! {
         POST     Writes touch::TOUCH     => touch::respond(call, caller, address(call, c)?);
     "files/{*c}"        [Files,         Strict,              Handled,       ByHandler]
         GET|HEAD Reads  files::DOWNLOAD  => files::download(call, caller, &address(call, c)?);
-        PUT      Writes files::STORE     => files::store(call, caller, address(call, c)?, body);
+        PUT      Writes files::STORE
+            => files::store(call, caller, notes, address(call, c)?, body);
     "uploads/{*c}"      [Uploads,       Strict,              Rejected,      With("from", PAGE)]
-        GET|HEAD Reads  uploads::SHOW    => uploads::show(call, caller, &address(call, c)?);
-        PUT      Writes uploads::ADD     => uploads::put(call, caller, &address(call, c)?, body);
+        GET|HEAD Reads  uploads::SHOW    => uploads::show(call, caller, notes, &address(call, c)?);
+        PUT      Writes uploads::ADD
+            => uploads::put(call, caller, notes, &address(call, c)?, body);
         DELETE   Writes uploads::ABANDON => uploads::abandon(call, caller, &address(call, c)?);
     "parts/{*c}"        [Parts,         Strict,              Rejected,      Always(PAGE)]
         GET|HEAD Reads  parts::LIST      => parts::respond(call, caller, address(call, c)?);
 
     // Many scrolls.
     ["/api/v2/"] { audience: Tenants, compression: Gzip, upgrade: Waits }
-    inputs Tenant { call, caller, body, arguments: [prefix, _], .. }
+    inputs Tenant { call, caller, notes, body, arguments: [prefix, _], .. }
     path                [label,        dialect,     preconditions, memory]
     "batch"             [Call(Batch),  Strict,      Rejected,      ByHandler]
         POST     Either batch::EXECUTE   => batch::respond(call, caller, body);
@@ -142,7 +144,7 @@ syntax::routes! {
         GET|HEAD Reads  search::BY_QUERY => search::respond(call, caller, body);
         POST     Reads  search::BY_BODY  => search::respond(call, caller, body);
     "watch"             [Call(Watch),  Strict,      Rejected,      ByHandler]
-        GET|HEAD Reads  watch::FOLLOW    => watch::respond(call, caller);
+        GET|HEAD Reads  watch::FOLLOW    => watch::respond(call, caller, notes);
     "move"              [OTHER,        Strict,      Rejected,      Zero]
         POST     Writes ranges::MOVE     => ranges::transfer(call, caller, Transfer::Move);
     "moves"             [OTHER,        Strict,      Rejected,      ByHandler]
@@ -152,14 +154,14 @@ syntax::routes! {
 
     // Whole phexts, as in SQ.
     ["/api/v2/"] { audience: Tenants, compression: Gzip, upgrade: Waits }
-    inputs Tenant { call, caller, body, .. }
+    inputs Tenant { call, caller, notes, body, .. }
     path                [label,            dialect, preconditions, memory]
     "get"               [Call(Get),        Text,    Rejected,      Always(PAGE)]
         GET|HEAD Reads whole::GET         => whole::get(call, caller);
     "toc"               [Call(Toc),        Text,    Rejected,      Always(PAGE)]
         GET|HEAD Reads whole::TOC         => whole::toc(call, caller);
     "checksum"          [Call(Checksum),   Text,    Rejected,      Always(PAGE)]
-        GET|HEAD Reads whole::CHECKSUM    => whole::checksum(call, caller);
+        GET|HEAD Reads whole::CHECKSUM    => whole::checksum(call, caller, notes);
     "status"            [Call(Status),     Text,    Rejected,      Always(PAGE)]
         GET|HEAD Reads whole::STATUS      => whole::status(call, caller);
     "json-export"       [Call(JsonExport), Json,    Rejected,      Always(PAGE)]
@@ -210,10 +212,10 @@ syntax::routes! {
 
     // The Model Context Protocol.
     ["/"] { audience: Agents, compression: Gzip, upgrade: Waits }
-    inputs Tenant { call, caller, body, sessions, .. }
+    inputs Tenant { call, caller, notes, body, sessions, .. }
     path                [label,     dialect, preconditions, memory]
     "mcp"               [Call(Mcp), Json,    Rejected,      ByHandler]
-        GET|POST Either UNLISTED => mcp::respond(call, caller, sessions, body);
+        GET|POST Either UNLISTED => mcp::respond(call, caller, notes, sessions, body);
 
     // Reports. The first three describe outages, so they must work without a majority.
     ["/api/v2/"] { dialect: Json, preconditions: Rejected, compression: Never }

@@ -12,9 +12,9 @@ use ranch_proto::{Directory, RequestId, Shards};
 use super::edits::Edits;
 use super::plan::{Change, Kind, Plan, plan};
 use super::{Summary, TenantsFileError};
-use crate::core::auth::audit::{self, Details};
-use crate::core::forward::Forward;
-use crate::core::metadata::wait_for_directory::wait_for_directory;
+use crate::forwarding::auth::audit::{self, Details};
+use crate::forwarding::forward::Forward;
+use crate::forwarding::metadata::wait_for_directory::wait_for_directory;
 
 /// Maximum changes in flight. The meta group's leader packs them into few log entries.
 const IN_FLIGHT_MAX: usize = 64;

@@ -23,8 +23,8 @@ use super::plan::{Change, Kind, key_marks, patch};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
 use super::{Summary, TenantsFileError};
-use crate::core::forward::Forward;
-use crate::core::metadata::wait_for_directory::{catch_up, wait_for_directory};
+use crate::forwarding::forward::Forward;
+use crate::forwarding::metadata::wait_for_directory::{catch_up, wait_for_directory};
 
 /// Maximum wait for the cluster to be bootstrapped, and for its directory.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(1);

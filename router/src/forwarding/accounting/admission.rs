@@ -7,10 +7,10 @@ use http::request::Parts;
 use http_body::Body as _;
 use ranch_platform::shares::{Owner, Share};
 
-use crate::core::app::App;
-use crate::core::auth::Identity;
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, RequestKey};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Identity;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, RequestKey};
 use crate::http::body::Incoming;
 use crate::http::connection::{BUFFER_MAX, STREAM_WINDOW};
 use crate::http::connection_limit::Slot;

@@ -15,10 +15,10 @@ use ranch_platform::shares::{Owner, Share, Shares};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::core::accounting::tenant_loads;
-use crate::core::forward::ForwardError;
-use crate::core::request::context::{self, RequestContext};
-use crate::core::request::trace;
+use crate::forwarding::accounting::tenant_loads;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::context::{self, RequestContext};
+use crate::forwarding::request::trace;
 use crate::http::SMALL_BYTES;
 use crate::http::stalls::Stalls;
 use crate::options::Options;

@@ -3,19 +3,19 @@
 //! Usually one of the call's own messages carries its [token](super::call_token) to the leader.
 //! Some calls end without that, such as `version`, a malformed coordinate or a stale read. For a
 //! tenant with limits, such a call is sent to the leader at once. For other tenants, it joins the
-//! [pending calls](crate::core::accounting::pending_calls), which are sent once a second.
+//! [pending calls](crate::forwarding::accounting::pending_calls), which are sent once a second.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::schema::{CallMethod, RecordCall};
 
-use crate::core::accounting::call_token::{CallToken, State};
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::context;
+use crate::forwarding::accounting::call_token::{CallToken, State};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::context;
 use crate::http::response::Response;
 
 /// Interval at which pending calls are sent.

@@ -6,7 +6,7 @@
 
 use ranch_proto::schema::{CallMethod, RecordCall};
 
-use crate::core::request::context;
+use crate::forwarding::request::context;
 
 pub struct CallToken {
     pub method: CallMethod,

@@ -9,8 +9,8 @@ use ranch_placement::tenant_loads_of;
 use ranch_proto::schema::TenantLoads;
 use ranch_proto::{NodeId, Shards};
 
-use crate::core::app::App;
-use crate::core::request::context;
+use crate::forwarding::app::App;
+use crate::forwarding::request::context;
 
 /// Charges the tenant of the current request. Administrators and background tasks have none.
 pub fn charge(work: Duration, waited: Duration) {

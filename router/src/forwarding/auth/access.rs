@@ -16,11 +16,11 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use ranch_proto::Shards;
 
-use crate::core::app::App;
-use crate::core::auth::{self, Caller, Identity, confirmations};
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, RequestKey};
-use crate::core::request::context;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::{self, Caller, Identity, confirmations};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, RequestKey};
+use crate::forwarding::request::context;
 use crate::http::date;
 use crate::http::response::{self, BodyError, EVENTS, Response, TEXT};
 

@@ -10,9 +10,9 @@ use ranch_proto::GroupId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::core::app::App;
-use crate::core::forward::ForwardError;
-use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::app::App;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
 
 /// Minimum time between the starts of two rounds.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);

@@ -8,9 +8,9 @@
 use http::header::{HeaderName, ORIGIN, REFERER};
 use http::request::Parts;
 
-use crate::core::app::App;
-use crate::core::auth::{self, Identity};
-use crate::core::error::ApiError;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::{self, Identity};
+use crate::forwarding::error::ApiError;
 use crate::http::connection::Peer;
 use crate::http::loopback;
 

@@ -17,11 +17,11 @@ use ranch_proto::Directory;
 use ranch_proto::api_key::{self, KeyHash};
 use ranch_proto::grant::ValidGrant;
 
-use crate::core::app::App;
-use crate::core::auth::{self, Identity};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::{self, Identity};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
 use crate::http::date;
 use crate::paths::MCP;
 

@@ -7,8 +7,8 @@ use ranch_proto::child_key::ChildKeyError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
 use crate::http::negotiate;
 use crate::http::response::{self, Response};
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};

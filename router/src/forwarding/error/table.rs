@@ -4,8 +4,8 @@ use http::StatusCode;
 use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::phext::PhextNameError;
 
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
 
 /// Status, name in the `type` of a problem document, and the field at fault.
 pub(super) type Row = (StatusCode, &'static str, Option<&'static str>);

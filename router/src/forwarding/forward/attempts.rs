@@ -14,8 +14,8 @@ use super::retry_policy::{RetryPolicy, Target};
 use super::{
     Forward, ForwardError, RECOVERY_TIME, RequestKind, body_of, jittered, order, slow_attempts,
 };
-use crate::core::accounting::tenant_loads;
-use crate::core::request::trace;
+use crate::forwarding::accounting::tenant_loads;
+use crate::forwarding::request::trace;
 use crate::http::sender::Patience;
 
 /// Additional time for an attempt with a large command, if its shard has a distant replica. A slow

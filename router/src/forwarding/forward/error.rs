@@ -1,6 +1,6 @@
 //! Errors of forwarded requests, with messages for clients.
 
-use crate::core::accounting::budget::BudgetExhausted;
+use crate::forwarding::accounting::budget::BudgetExhausted;
 use crate::http::response::BodyError;
 
 /// When to retry after a full disk, in seconds. The disk is checked many times in between.

@@ -12,7 +12,7 @@ use ranch_proto::schema::{
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, invalid_reply};
-use crate::core::request::trace;
+use crate::forwarding::request::trace;
 
 /// Maximum time in which one replica opens an export or sends a piece.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);

@@ -12,7 +12,7 @@ use ranch_proto::schema::{ReadReply, ReadRequest, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
-use crate::core::request::trace;
+use crate::forwarding::request::trace;
 
 /// Maximum round trip of a local network.
 const LOCAL_MAX: Duration = Duration::from_millis(1);

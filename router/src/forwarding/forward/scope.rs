@@ -23,7 +23,7 @@ use ranch_proto::{Coordinate, Directory, Pattern, Shards};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Forward, ForwardError, TenantLocation};
-use crate::core::request::hash::hash;
+use crate::forwarding::request::hash::hash;
 
 /// Memory of a request for a rule of its scope, and for each byte of the rule, in bytes. A rule is
 /// parsed for reads and for writes, and is sent to the shard.

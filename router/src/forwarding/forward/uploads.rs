@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::staged::{is, without_effect};
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
-use crate::core::transfers::cutting::{IN_FLIGHT, IN_FLIGHT_MAX, take_group};
+use crate::forwarding::cutting::{IN_FLIGHT, IN_FLIGHT_MAX, take_group};
 
 /// Size of the id of an upload, in bytes.
 const ID_BYTES: usize = 16;

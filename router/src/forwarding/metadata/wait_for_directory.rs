@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ranch_proto::{Directory, Shards};
 
-use crate::core::forward::{Forward, ForwardError};
+use crate::forwarding::forward::{Forward, ForwardError};
 
 /// Maximum wait for a change that the meta group has made, or for the directory of a new router.
 pub(crate) const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);

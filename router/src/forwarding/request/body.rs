@@ -14,11 +14,11 @@ use http_body_util::BodyExt;
 use ranch_platform::shares::{Owner, Share};
 
 use self::gzip::Gzip;
-use crate::core::accounting::call_accounting;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::body_hash;
-use crate::core::request::call::Call;
+use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body_hash;
+use crate::forwarding::request::call::Call;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 use crate::http::stalls::Client;

@@ -8,10 +8,10 @@ use http::header::{HeaderName, HeaderValue};
 use ranch_platform::shares::Owner;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use crate::core::error::ApiError;
-use crate::core::request::body::Received;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::Received;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::response::Response;
 
 /// The XXH3-128 of a body in hexadecimal. In a download, it covers the whole version.

@@ -7,10 +7,10 @@ use http::{HeaderMap, HeaderName, Method};
 use ranch_proto::retry_key::RetryKey;
 use ranch_proto::shards::AnyShards;
 
-use crate::core::app::App;
-use crate::core::error::ApiError;
-use crate::core::forward::Forward;
-use crate::core::request::params::Query;
+use crate::forwarding::app::App;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::Forward;
+use crate::forwarding::request::params::Query;
 use crate::http::sender::Sender;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use ranch_proto::tenant_load::TenantLoad;
 use tokio::task::futures::TaskLocalFuture;
 
-use crate::core::accounting::call_token::CallToken;
-use crate::core::request::trace::RequestTrace;
+use crate::forwarding::accounting::call_token::CallToken;
+use crate::forwarding::request::trace::RequestTrace;
 
 tokio::task_local! {
     static CURRENT: RefCell<RequestContext>;

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use crate::core::error::ApiError;
+use crate::forwarding::error::ApiError;
 
 /// The pairs of a query, decoded. Without escapes nothing is copied.
 #[derive(Debug)]

@@ -13,8 +13,8 @@ use ranch_proto::timeline::{Phase, Timeline};
 use ranch_proto::{NodeId, ShardError};
 use tracing::{Instrument as _, Level, Span, field};
 
-use crate::core::error::ApiError;
-use crate::core::request::context::{self, RequestContext};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::context::{self, RequestContext};
 use crate::http::response::{EVENTS, Pieces, Response};
 
 /// Wait for the cluster from which a request is logged.

@@ -21,8 +21,8 @@ use http::{HeaderMap, Method, StatusCode, Version};
 use ranch_compression::{Encoder, compress, looks_compressible};
 use ranch_platform::shares::{Owner, Share};
 
-use crate::core::app::App;
-use crate::core::auth::audit;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::audit;
 use crate::http::connection::Peer;
 use crate::http::loopback;
 use crate::http::negotiate::{self, GZIP};

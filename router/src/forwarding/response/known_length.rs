@@ -7,10 +7,10 @@ use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use ranch_platform::shares::Owner;
 
-use crate::core::accounting::budget::Budget;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::spool::Spool;
+use crate::forwarding::accounting::budget::Budget;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::spool::Spool;
 use crate::http::SMALL_BYTES;
 use crate::http::response::{JSON, Pieces, Response, ResponseBody, TEXT};
 

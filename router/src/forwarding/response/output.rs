@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use http::HeaderValue;
 
-use crate::core::forward::ForwardError;
+use crate::forwarding::forward::ForwardError;
 use crate::http::response::{self, BodyError, Pieces, Response};
 
 /// Size up to which texts are copied into an output at once, in bytes.
@@ -87,7 +87,7 @@ impl Output {
     }
 
     /// A 200 with this output as its whole body. A streamed one also has the output as an
-    /// extension, from which its [hash](crate::core::request::body_hash) can be computed.
+    /// extension, from which its [hash](crate::forwarding::request::body_hash) can be computed.
     pub fn into_response(self, content_type: HeaderValue) -> Response {
         if self.segments.is_empty() {
             return response::of(content_type, Bytes::from(self.tail));

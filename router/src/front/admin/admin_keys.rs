@@ -8,9 +8,9 @@ use ranch_api::keys::{
 };
 use ranch_proto::schema::Role;
 
-use crate::core::describe::{Description, Parameter, STRING, argument, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, Parameter, STRING, argument, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::{input, keys};
 use crate::http::response::{self, Response};
 

@@ -22,17 +22,17 @@ use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{self, ExportBase, ExportReply, ExportRequest, TenantRecord};
 use ranch_proto::{GroupId, NodeId, ShardError, hex};
 
-use crate::core::describe::{
+use crate::describe::{
     BINARY, BINARY_BODY, Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json,
     query, reply,
 };
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::params::path_argument;
-use crate::core::scrolls::source::PARTS_IN_FLIGHT_MAX;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::path_argument;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::source::PARTS_IN_FLIGHT_MAX;
 
 /// Content type of chunks and records.
 const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");

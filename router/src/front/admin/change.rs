@@ -10,11 +10,11 @@ use ranch_proto::retry_key::RetryKey;
 use ranch_proto::schema::{MetaCommand, MetaResult, MetaStatus, meta_command::Action};
 use ranch_proto::{Directory, RequestId};
 
-use crate::core::auth;
-use crate::core::auth::audit::{self, Details};
-use crate::core::error::ApiError;
-use crate::core::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
-use crate::core::request::call::Call;
+use crate::forwarding::auth;
+use crate::forwarding::auth::audit::{self, Details};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::request::call::Call;
 
 pub struct Change<'a> {
     /// The action, or why the cluster's present state forbids it.

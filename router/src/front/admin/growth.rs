@@ -11,9 +11,9 @@ use ranch_placement::Survey;
 use ranch_proto::schema::MetaStatus;
 use ranch_proto::{Directory, NodeId};
 
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::{Change, change_directory};
 
 async fn propose(

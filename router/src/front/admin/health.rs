@@ -15,12 +15,12 @@ use utoipa::ToSchema;
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::node_subject;
-use crate::core::app::App;
-use crate::core::auth::Identity;
-use crate::core::describe::{Description, schema};
-use crate::core::describe::{FLAG, Parameter, Reply, STRING, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::params::{self, Query};
+use crate::describe::{Description, schema};
+use crate::describe::{FLAG, Parameter, Reply, STRING, json, query};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Identity;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::params::{self, Query};
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::tenants_file::TenantsFile;

@@ -18,13 +18,11 @@ use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, NodeId};
 use serde::Deserialize;
 
-use crate::core::describe::{
-    Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json, query,
-};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::params::path_argument;
+use crate::describe::{Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::path_argument;
 use crate::front::admin::change::{Change, change_directory};
 use crate::front::admin::tenants::{audit, input};
 use crate::http::response::{self, Response};

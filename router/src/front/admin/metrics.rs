@@ -10,9 +10,9 @@ use ranch_proto::schema::{GroupStatus, MetricFamily};
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{backup, node_statuses};
-use crate::core::accounting::tenant_loads;
-use crate::core::describe::{Description, STRING, reply};
-use crate::core::request::call::Call;
+use crate::describe::{Description, STRING, reply};
+use crate::forwarding::accounting::tenant_loads;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::metrics::text::Page;

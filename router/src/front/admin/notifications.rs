@@ -7,9 +7,9 @@ use ranch_api::admin::{NotificationSettings, NotificationStatus};
 use ranch_proto::secret_setting::NOTIFICATIONS;
 
 use super::secrets;
-use crate::core::describe::{Description, Reply, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, Reply, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
 use crate::notifications::known_ledger;

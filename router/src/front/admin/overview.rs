@@ -12,8 +12,8 @@ use utoipa::ToSchema;
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::node_statuses;
-use crate::core::describe::{Description, json};
-use crate::core::request::call::Call;
+use crate::describe::{Description, json};
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
 
 /// Lets clients distinguish the counters of several routers behind one address, and detect a

@@ -4,8 +4,8 @@
 use http::StatusCode;
 
 use crate::cluster::monitor::Monitor;
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
+use crate::describe::{Description, json};
+use crate::forwarding::error::ApiError;
 use crate::http::response::{self, Response};
 use crate::tenants_file::{Summary, TenantsFileError};
 

@@ -8,9 +8,9 @@ use ranch_proto::schema::{SetSecret, meta_command::Action, record::Entity};
 use ranch_proto::secret_setting::{HTTPS_CA_SETTING, is_valid_name};
 
 use super::lifecycle::propose;
-use crate::core::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
 

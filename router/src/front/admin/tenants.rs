@@ -19,12 +19,12 @@ use ranch_proto::schema::{MetaResult, MetaStatus, Record, TenantRecord, record};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::auth::audit::{self, Details};
-use crate::core::describe::{Parameter, STRING, argument};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::metadata::tenant_records::check_zone;
-use crate::core::request::call::Call;
+use crate::describe::{Parameter, STRING, argument};
+use crate::forwarding::auth::audit::{self, Details};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::metadata::tenant_records::check_zone;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::{Change, change_directory};
 
 pub const TENANT_ID: Parameter = argument("id", STRING, "The tenant's id.");

@@ -13,9 +13,9 @@ use ranch_api::admin::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};
 use ranch_proto::schema::{ReplicaHash, VerifyResult, verify_result};
 use ranch_proto::{GroupId, ReplicaId, hex};
 
-use crate::core::describe::{Description, NUMBER, Parameter, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, NUMBER, Parameter, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, Response};
 

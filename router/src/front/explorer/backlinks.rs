@@ -2,14 +2,14 @@
 
 use http::StatusCode;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{C, Description, P, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::ScrollAddress;
-use crate::core::scrolls::links::backlinks::Backlinks;
-use crate::core::scrolls::source::Source;
+use crate::describe::{C, Description, P, json};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
+use crate::notes::links::backlinks::Backlinks;
+use crate::notes::scrolls::ScrollAddress;
+use crate::notes::source::Source;
 
 pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let (source, address) = (Source::new(call, caller)?, ScrollAddress::of_query(call.query)?);

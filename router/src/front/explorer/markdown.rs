@@ -4,15 +4,15 @@
 use bytes::Bytes;
 use ranch_markdown::{Complexity, tree};
 
-use crate::core::accounting::call_accounting;
-use crate::core::auth::Caller;
-use crate::core::describe::{self, Description, SCROLL, reply};
-use crate::core::error::ApiError;
-use crate::core::line_ends::with_line_feeds;
-use crate::core::request::body::{self, BodyLimit, Received};
-use crate::core::request::call::Call;
+use crate::describe::{self, Description, SCROLL, reply};
+use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::{self, BodyLimit, Received};
+use crate::forwarding::request::call::Call;
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
+use crate::notes::line_ends::with_line_feeds;
 
 /// Maximum text of one request, in bytes. The explorer sends longer notes in pieces.
 const TEXT_BYTES_MAX: u64 = 256 << 10;

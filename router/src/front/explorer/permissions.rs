@@ -6,12 +6,12 @@ use ranch_proto::schema::op;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{Description, P, STRING, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::ScrollAddress;
+use crate::describe::{Description, P, STRING, json, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
+use crate::notes::scrolls::ScrollAddress;
 
 #[derive(Serialize, ToSchema)]
 struct Permissions {

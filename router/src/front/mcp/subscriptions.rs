@@ -21,13 +21,14 @@ use tokio::time::Instant;
 
 use super::protocol::Era;
 use super::resources;
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::change_feeds::Prefix;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::watcher::{Waited, Watcher};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, BodyError, EVENTS, Response};
+use crate::notes::Notes;
+use crate::notes::change_feeds::Prefix;
+use crate::notes::watcher::{Waited, Watcher};
 
 pub use sessions::{Sessions, begin_session, open, subscribe, unsubscribe};
 
@@ -95,10 +96,17 @@ enum StreamEvent {
 }
 
 impl Follower {
-    fn new(call: &Call<'_>, caller: &Caller) -> Result<Self, ApiError> {
+    fn new(call: &Call<'_>, caller: &Caller, notes: &Notes) -> Result<Self, ApiError> {
         Ok(Self {
             app: Arc::clone(call.app),
-            watcher: Watcher::new(call, caller, 0.into(), ListChanges::default(), Pattern::ALL)?,
+            watcher: Watcher::new(
+                call,
+                caller,
+                notes,
+                0.into(),
+                ListChanges::default(),
+                Pattern::ALL,
+            )?,
             resources: Vec::new(),
             memory: call.app.budget.requests.empty(caller.owner()),
             next_comment: Instant::now() + COMMENT_INTERVAL,
@@ -119,7 +127,7 @@ impl Follower {
     /// Waits for the next event. Cancel-safe.
     async fn next(&mut self) -> StreamEvent {
         loop {
-            if self.app.feeds.is_closed() {
+            if self.app.is_stopping() {
                 return StreamEvent::End;
             }
             if self.next_comment <= Instant::now() {
@@ -129,7 +137,7 @@ impl Follower {
             let until = self.next_comment;
             if self.resources.is_empty() {
                 // Without subscriptions, there is no need to read the changes of the tenant.
-                let _ = tokio::time::timeout_at(until, self.app.feeds.closed()).await;
+                let _ = tokio::time::timeout_at(until, self.app.stopped()).await;
             } else if let Some(uris) = self.updated(until).await
                 && !uris.is_empty()
             {
@@ -180,6 +188,7 @@ impl Follower {
 pub async fn listen(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     id: &RequestId,
     params: &JsonObject,
 ) -> Result<Response, ErrorData> {
@@ -201,7 +210,7 @@ pub async fn listen(
     // The client is told which of its URIs are supported.
     let uris: Vec<String> = wanted.iter().map(|resource| resource.uri.clone()).collect();
     let refused = |error: ApiError| resources::protocol_error(&error);
-    let mut follower = Follower::new(call, caller).map_err(refused)?;
+    let mut follower = Follower::new(call, caller, notes).map_err(refused)?;
     follower.follow(wanted).map_err(refused)?;
     if !uris.is_empty() {
         follower.watcher.skip_to_now().await.map_err(refused)?;

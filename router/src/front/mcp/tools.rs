@@ -24,12 +24,14 @@ use rmcp::model::{CallToolResult, ContentBlock, ErrorData, JsonObject, Tool, Too
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::{ScrollAddress, scope};
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::auth::scope;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::notes::Notes;
+use crate::notes::scrolls::ScrollAddress;
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 pub use excerpt::Excerpt;
@@ -329,6 +331,7 @@ pub fn list(may_write: bool) -> Vec<Tool> {
 pub async fn call(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     mut params: JsonObject,
 ) -> Result<CallToolResult, ErrorData> {
     let name = super::required(&params, "name")?;
@@ -342,11 +345,11 @@ pub async fn call(
     } else if *effect == Effect::Reads && tool.name != "recent_changes" {
         // A watcher takes this memory itself, and only while it reads.
         match call.app.budget.pages(caller.owner(), PAGE_MEMORY_BYTES).await {
-            Ok(_pages) => run(call, caller, &tool.name, arguments).await,
+            Ok(_pages) => run(call, caller, notes, &tool.name, arguments).await,
             Err(error) => Err(ApiError::from(error).into()),
         }
     } else {
-        run(call, caller, &tool.name, arguments).await
+        run(call, caller, notes, &tool.name, arguments).await
     };
     let error = match outcome {
         Ok(result) => return Ok(result),
@@ -377,6 +380,7 @@ fn scope_hint(call: &Call<'_>, caller: &Caller) -> Option<String> {
 async fn run(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     name: &str,
     arguments: Value,
 ) -> Result<CallToolResult, ToolError> {
@@ -392,7 +396,7 @@ async fn run(
         "delete_scrolls" => folders::delete_scrolls(call, caller, parse(arguments)?).await,
         "restore_scrolls" => folders::restore_scrolls(call, caller, parse(arguments)?).await,
         "scroll_history" => changes::scroll_history(call, caller, parse(arguments)?).await,
-        "recent_changes" => changes::recent_changes(call, caller, parse(arguments)?).await,
+        "recent_changes" => changes::recent_changes(call, caller, notes, parse(arguments)?).await,
         _ => Err(ApiError::NotFound.into()),
     }
 }

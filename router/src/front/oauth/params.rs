@@ -2,7 +2,7 @@
 
 use super::INPUT_BYTES_MAX;
 use super::error::OauthError;
-use crate::core::request::params::Query;
+use crate::forwarding::request::params::Query;
 
 /// The known parameters of a request. An empty one is absent.
 pub struct Params(Vec<(&'static str, String)>);

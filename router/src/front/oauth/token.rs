@@ -11,10 +11,10 @@ use serde_json::json;
 use super::error::OauthError;
 use super::params::Params;
 use super::{READ, Server, WRITE, sha256};
-use crate::core::auth::audit;
-use crate::core::auth::tokens::{Purpose, Seal, Token};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::forwarding::auth::audit;
+use crate::forwarding::auth::tokens::{Purpose, Seal, Token};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, Response};
 

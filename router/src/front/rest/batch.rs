@@ -16,19 +16,21 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{Coordinate, RequestId, media_type};
 
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::auth::Caller;
-use crate::core::describe::{Description, IDEMPOTENCY_KEY, P, STALE, json};
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, Permissions};
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::request::hash::hash;
-use crate::core::scrolls;
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{attributes, content_of, delimiter_in, expiry};
+use crate::describe::{Description, IDEMPOTENCY_KEY, P, STALE, json};
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, Permissions};
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::hash::hash;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::files;
+use crate::notes::scrolls;
+use crate::notes::scrolls::{content_of, delimiter_in};
+use crate::notes::source::Source;
+use crate::notes::{attributes, expiry};
 
 use request::{Request, RequestedOp};
 use results::{Item, Results};
@@ -218,10 +220,10 @@ impl Checker {
         if !is_encoded || (given.media_type.is_none() && media_type::is_text(&bytes)) {
             return delimiter_in(&bytes).map_or(Ok((bytes, None)), Err);
         }
-        scrolls::files::check_size(bytes.len() as u64, self.file_max)?;
+        files::check_size(bytes.len() as u64, self.file_max)?;
         let given = given.media_type.as_deref();
-        let given = given.map(|given| scrolls::files::parse_type("media_type", given));
-        Ok((bytes, Some(scrolls::files::type_at(coordinate, given.transpose()?)?)))
+        let given = given.map(|given| files::parse_type("media_type", given));
+        Ok((bytes, Some(files::type_at(coordinate, given.transpose()?)?)))
     }
 }
 

@@ -9,16 +9,16 @@ use ranch_proto::schema::{Difference, ListDifferences, VersionInfo, read_reply, 
 use ranch_proto::versions::Feature;
 use ranch_proto::{Pattern, ScrollType};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{Description, NUMBER, Parameter, Reply, STRING, argument, json, query};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::authors::{self, BY};
-use crate::core::scrolls::past::{self, MOMENT, effect, phext_or_all, printed};
-use crate::core::scrolls::source::Source;
+use crate::describe::{Description, NUMBER, Parameter, Reply, STRING, argument, json, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::authors::{self, BY};
+use crate::notes::past::{self, MOMENT, effect, phext_or_all, printed};
+use crate::notes::source::Source;
 
 /// Maximum differences in a response.
 const DIFFERENCES_MAX: u64 = 1_000;

@@ -11,25 +11,27 @@ use ranch_proto::hex;
 use ranch_proto::media_type::{self, ScrollType};
 use ranch_proto::schema::op::Kind;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     self, AT, BINARY, Body, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE,
     IF_NONE_MATCH, IF_UNMODIFIED_SINCE, P, S, STALE, header, query, reply, text,
 };
-use crate::core::error::ApiError;
-use crate::core::request::body;
-use crate::core::request::call::Call;
-use crate::core::response::version_info;
-use crate::core::scrolls::attributes::{self, EXECUTABLE, MTIME_MS};
-use crate::core::scrolls::expiry::{self, KEEP_TTL, TTL_S};
-use crate::core::scrolls::files::{self, Download};
-use crate::core::scrolls::past::{self, AS_OF};
-use crate::core::scrolls::uploads::{self, Upload};
-use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, preconditions};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body;
+use crate::forwarding::request::call::Call;
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::range::{self, Requested};
 use crate::http::response::{self, BodyError, Response, ResponseBody};
+use crate::notes::Notes;
+use crate::notes::attributes::{self, EXECUTABLE, MTIME_MS};
+use crate::notes::expiry::{self, KEEP_TTL, TTL_S};
+use crate::notes::files::{self, Download};
+use crate::notes::past::{self, AS_OF};
+use crate::notes::preconditions;
+use crate::notes::scrolls::{self, Change, REVISION, ScrollAddress};
+use crate::notes::uploads::{self, Upload};
+use crate::notes::version_info;
 
 /// The headers of every download. If a browser shows it anyway, the sandbox gives it an origin of
 /// its own and no scripts. Pages of other origins cannot embed it without CORS.
@@ -53,11 +55,12 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'
 pub async fn store(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
     if call.query.get("upload").is_some() {
-        commit(call, caller, &address, body).await
+        commit(call, caller, notes, &address, body).await
     } else {
         upload(call, caller, address, body).await
     }
@@ -92,6 +95,7 @@ async fn upload(
 async fn commit(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: &ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
@@ -104,7 +108,7 @@ async fn commit(
     body::refuse(call, caller, body, "omitted with upload; send the bytes to uploads/").await?;
     let reference = COMMIT_PARAMETERS.map(|name| call.query.get(name).unwrap_or("-")).join("\n");
     let committed = async {
-        let upload = Upload::find(call, id).await?.ok_or(ApiError::UploadEnded)?;
+        let upload = Upload::find(call, notes, id).await?.ok_or(ApiError::UploadEnded)?;
         let digest = upload.digest().await?;
         let (hash, length) = (digest.hash(), upload.length());
         if expected.is_some_and(|expected| hash != expected) {

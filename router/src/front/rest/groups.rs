@@ -6,14 +6,14 @@ use ranch_proto::schema::CountScrolls;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls;
-use crate::core::scrolls::past::printed;
-use crate::core::scrolls::scroll_counts::{Counts, count};
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
+use crate::notes::past::printed;
+use crate::notes::scroll_counts::{Counts, count};
+use crate::notes::scrolls;
+use crate::notes::source::Source;
 
 /// Default and maximum number of groups in a response.
 const GROUPS: u64 = 1_000;

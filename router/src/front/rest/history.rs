@@ -7,20 +7,22 @@ use ranch_api::history::History;
 use ranch_proto::ScrollType;
 use ranch_proto::schema::{Attributes, op::Kind};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{AT, Description, NUMBER, P, json, query};
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, text_of_upload};
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::response::version_info;
-use crate::core::scrolls::files::Download;
-use crate::core::scrolls::history::{self, CompleteVersion, VERSIONS_MAX};
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::uploads::Upload;
-use crate::core::scrolls::{self, Change, REVISION, ScrollAddress, past, preconditions};
+use crate::describe::{AT, Description, NUMBER, P, json, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, text_of_upload};
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::response::{self, JSON, Response};
 use crate::http::{SMALL_BYTES, date};
+use crate::notes::Notes;
+use crate::notes::files::Download;
+use crate::notes::history::{self, CompleteVersion, VERSIONS_MAX};
+use crate::notes::scrolls::{self, Change, REVISION, ScrollAddress};
+use crate::notes::source::Source;
+use crate::notes::uploads::Upload;
+use crate::notes::version_info;
+use crate::notes::{past, preconditions};
 
 /// Maximum versions in a response.
 const LISTED_MAX: u64 = 10_000;
@@ -94,10 +96,11 @@ pub async fn read(
 pub async fn restore(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
     let moment = call.query.get("at").unwrap_or_default();
-    match write_again(call, caller, &address, moment).await {
+    match write_again(call, caller, notes, &address, moment).await {
         // The first attempt of a retry may itself have pushed the version out of the history.
         Err(
             gone @ (ApiError::NoVersion { .. }
@@ -115,6 +118,7 @@ pub async fn restore(
 async fn write_again(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: &ScrollAddress,
     moment: &str,
 ) -> Result<Response, ApiError> {
@@ -145,7 +149,7 @@ async fn write_again(
     }
     let text = text_of_upload(&first.text, length);
     let version = Download::of_version(Source::new(call, caller)?.with_files(), first);
-    let upload = Upload::temporary(call, caller, length).await?;
+    let upload = Upload::temporary(call, caller, notes, length).await?;
     let written = async {
         upload.copy(0, &version, 0..length).await?;
         let known = version.scroll.hash.clone();

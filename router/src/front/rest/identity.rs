@@ -4,13 +4,13 @@ use http::StatusCode;
 use ranch_api::identity::{Authors, TenantIdentity};
 use ranch_proto::{backup, hex};
 
-use crate::core::auth::{self, Caller};
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::authors;
+use crate::describe::{Description, json};
+use crate::forwarding::auth::{self, Caller};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::authors;
 
 pub fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let directory = call.app.directory().read();

@@ -8,24 +8,24 @@ use ranch_proto::{Coordinate, Pattern};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     ACCEPT_JSON, Description, FLAG, NUMBER, P, Parameter, Reply, STALE, STRING, argument, query,
     text,
 };
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::response::version_info;
-use crate::core::scrolls;
-use crate::core::scrolls::pages::{self, Render};
-use crate::core::scrolls::past::AS_OF;
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{expiry, past};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::front::rest::groups;
 use crate::http::response::{JSON, Response, TEXT};
 use crate::http::{date, negotiate};
+use crate::notes::pages::{self, Render};
+use crate::notes::past::AS_OF;
+use crate::notes::scrolls;
+use crate::notes::source::Source;
+use crate::notes::version_info;
+use crate::notes::{expiry, past};
 
 /// `limit` ends the list early, `after` continues after a coordinate.
 pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<Response, ApiError> {

@@ -8,13 +8,13 @@ use ranch_api::operations::{Operation, Operations};
 use ranch_proto::hex;
 use ranch_proto::schema::RangeProgress;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{Description, NUMBER, Parameter, STRING, argument, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::request::trace;
-use crate::core::scrolls::{operations, range_report};
+use crate::describe::{Description, NUMBER, Parameter, STRING, argument, json, query};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::trace;
 use crate::http::response::{self, Response};
+use crate::notes::{operations, range_report};
 
 /// Maximum value of the parameter `wait`, in seconds.
 const WAIT_S_MAX: u64 = 25;

@@ -11,18 +11,18 @@ use ranch_platform::shares::Owner;
 use ranch_proto::{hex, parts};
 use ring::digest::{SHA256, digest};
 
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::describe::{AT, Description, P, json, query};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::scrolls::files::Download;
-use crate::core::scrolls::past::{self, AS_OF};
-use crate::core::scrolls::{REVISION, ScrollAddress};
-use crate::core::transfers::cutting;
+use crate::describe::{AT, Description, P, json, query};
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::cutting;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::response::{self, JSON, Response};
+use crate::notes::files::Download;
+use crate::notes::past::{self, AS_OF};
+use crate::notes::scrolls::{REVISION, ScrollAddress};
 
 pub async fn respond(
     call: &Call<'_>,

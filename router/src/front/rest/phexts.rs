@@ -3,17 +3,17 @@
 use futures_util::stream;
 use utoipa::ToSchema;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{self, Description, STALE, query as parameter, text};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::scrolls::past;
-use crate::core::scrolls::phexts::{Phext, PhextPages, described};
-use crate::core::scrolls::source::Source;
+use crate::describe::{self, Description, STALE, query as parameter, text};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::negotiate;
 use crate::http::response::{self, JSON, Response, TEXT};
+use crate::notes::past;
+use crate::notes::phexts::{Phext, PhextPages, described};
+use crate::notes::source::Source;
 
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "the response is streamed, one element at a time")]

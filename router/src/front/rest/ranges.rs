@@ -7,18 +7,19 @@ use ranch_api::batch::BATCH_BYTES;
 use ranch_api::ranges::{Moves, RangeReport};
 use ranch_proto::phext::PhextName;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     AT, Description, FLAG, IDEMPOTENCY_KEY, P, Parameter, Reply, STRING, json, query,
 };
-use crate::core::error::ApiError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::request::params::{Query, path_argument};
-use crate::core::scrolls::steps::{Operation, Transfer};
-use crate::core::scrolls::{self, REVISION, past, preconditions};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::{Query, path_argument};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::scrolls::{self, REVISION};
+use crate::notes::steps::{Operation, Transfer};
+use crate::notes::{past, preconditions};
 
 /// A list of moves fits into one log entry. Short addresses take several times their bytes.
 const MOVES_LIMIT: BodyLimit = BodyLimit { bytes: BATCH_BYTES as u64, memory: |bytes| 16 * bytes };

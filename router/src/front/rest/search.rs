@@ -8,20 +8,20 @@ use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{SearchHit, SearchOrder, SearchReply, SearchScrolls};
 use ranch_search::{LIMIT_MAX, QUESTION_BYTES_MAX};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     self, Description, Parameter, Reply, SCROLL, STALE, json, query as parameter,
 };
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::scrolls;
-use crate::core::scrolls::past::printed;
-use crate::core::scrolls::search::{self, find};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::past::printed;
+use crate::notes::scrolls;
+use crate::notes::search::{self, find};
 
 /// Number of results if the request specifies none.
 const LIMIT: u32 = 20;

@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use ranch_proto::schema::op::Kind;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     AT, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, P, Parameter, text,
 };
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::expiry::{INVALID_TTL, TTL_S};
-use crate::core::scrolls::{self, Change, ScrollAddress};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::Response;
+use crate::notes::expiry::{INVALID_TTL, TTL_S};
+use crate::notes::scrolls::{self, Change, ScrollAddress};
 
 /// Sets or removes the expiry of a scroll, and keeps its text and revision.
 pub async fn respond(

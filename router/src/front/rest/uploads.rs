@@ -11,19 +11,20 @@ use ranch_proto::phext::PhextName;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::{Coordinate, media_type};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     AT, BINARY, Body, Description, NUMBER, P, Parameter, Reply, STRING, json, query, text,
 };
-use crate::core::error::ApiError;
-use crate::core::request::body;
-use crate::core::request::call::Call;
-use crate::core::request::params::Query;
-use crate::core::scrolls::ScrollAddress;
-use crate::core::scrolls::files::Download;
-use crate::core::scrolls::uploads::{self, Upload};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::Query;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::Notes;
+use crate::notes::files::Download;
+use crate::notes::scrolls::ScrollAddress;
+use crate::notes::uploads::{self, Upload};
 
 /// A request without bytes waits for those with bytes for the request deadline divided by this.
 const WAIT_DIVISOR: u32 = 4;
@@ -41,9 +42,10 @@ struct CopiedRange {
 pub async fn show(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: &ScrollAddress,
 ) -> Result<Response, ApiError> {
-    let upload = Upload::find(call, uploads::named(call, caller, address)?).await?;
+    let upload = Upload::find(call, notes, uploads::named(call, caller, address)?).await?;
     Ok(response::json(StatusCode::OK, &upload.ok_or(ApiError::NoUpload)?.state()))
 }
 
@@ -59,10 +61,11 @@ pub async fn abandon(
 pub async fn put(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: &ScrollAddress,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    Ok(response::json(StatusCode::OK, &add(call, caller, address, body).await?))
+    Ok(response::json(StatusCode::OK, &add(call, caller, notes, address, body).await?))
 }
 
 /// Adds the body or a range of a version. The size and the quota are checked before the body is
@@ -70,6 +73,7 @@ pub async fn put(
 async fn add(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     address: &ScrollAddress,
     body: Incoming,
 ) -> Result<UploadState, ApiError> {
@@ -85,14 +89,14 @@ async fn add(
         return Err(BEYOND_END);
     }
     let Some(CopiedRange { address: source, revision, range }) = copied else {
-        let writers = &call.app.upload_writers;
+        let writers = &notes.upload_writers;
         let writer = (announced != Some(0)).then(|| writers.enter(&id));
         if writer.is_some() {
             body.outlast_client();
         } else {
             writers.wait(&id, call.app.options.request_deadline / WAIT_DIVISOR).await;
         }
-        let upload = Upload::open(call, caller, address, id, size).await?;
+        let upload = Upload::open(call, caller, notes, address, id, size).await?;
         let is_gzip = body.is_gzip();
         let pieces = body::pieces(call, caller, body, end - offset).map_err(|error| match error {
             ApiError::BodyTooLarge { .. } => BEYOND_END,
@@ -111,7 +115,7 @@ async fn add(
         let expected = "at most the bytes that the version has after from_offset";
         return Err(ApiError::BadParameter { field: "length", expected });
     }
-    let upload = Upload::open(call, caller, address, id, size).await?;
+    let upload = Upload::open(call, caller, notes, address, id, size).await?;
     upload.copy(offset, &version, range).await?;
     Ok(upload.state())
 }

@@ -3,12 +3,12 @@
 use http::StatusCode;
 use ranch_api::usage::TenantUsage;
 
-use crate::core::auth::Caller;
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::usage;
+use crate::describe::{Description, json};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
+use crate::notes::usage;
 
 pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     Ok(response::json(StatusCode::OK, &usage::read(call, caller).await?))

@@ -14,14 +14,15 @@ use ranch_proto::Pattern;
 use ranch_proto::schema::ListChanges;
 use tokio::time::Instant;
 
-use crate::core::auth::Caller;
-use crate::core::change_feeds::{Cursor, SharedChange};
-use crate::core::describe::{self, Description, header, query as parameter, reply};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls;
-use crate::core::scrolls::watcher::{Waited, Watcher};
+use crate::describe::{self, Description, header, query as parameter, reply};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, BodyError, EVENTS, JSON, Pieces, Response};
+use crate::notes::Notes;
+use crate::notes::change_feeds::{Cursor, SharedChange};
+use crate::notes::scrolls;
+use crate::notes::watcher::{Waited, Watcher};
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Interval of bookmarks, by which clients notice a broken connection.
@@ -33,7 +34,11 @@ const WAIT_S_MAX: u64 = 300;
 
 type Changes = Vec<Arc<SharedChange>>;
 
-pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
+pub async fn respond(
+    call: &Call<'_>,
+    caller: &Caller,
+    notes: &Notes,
+) -> Result<Response, ApiError> {
     let expected = "a whole number of seconds, at most 300";
     let wait = call.query.number("wait")?;
     if wait.is_some_and(|seconds| seconds > WAIT_S_MAX) {
@@ -54,7 +59,7 @@ pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiEr
         every: call.query.flag("every")?,
         ..ListChanges::default()
     };
-    let mut watcher = Watcher::new(call, caller, from.unwrap_or_default(), list, pattern)?;
+    let mut watcher = Watcher::new(call, caller, notes, from.unwrap_or_default(), list, pattern)?;
     // The first page decides the status.
     let changes = if from.is_some() {
         watcher.next().await?

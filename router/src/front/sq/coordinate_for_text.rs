@@ -17,13 +17,13 @@ use ranch_proto::phext::{
 };
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::scrolls;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::scrolls;
 
 /// Default of `limit`, in bytes.
 const LIMIT: u64 = 100;

@@ -17,21 +17,22 @@ use ranch_proto::Coordinate;
 use ranch_proto::phext::checksum_hex;
 use ranch_proto::schema::{PhextSize, ScanScrolls, Scroll};
 
-use crate::core::auth::Caller;
-use crate::core::describe::{
+use crate::describe::{
     self, Description, P, S, SCROLL, STALE, json, query as parameter, reply, text as plain,
 };
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::scrolls;
-use crate::core::scrolls::history;
-use crate::core::scrolls::pages::{self, Pages, Render};
-use crate::core::scrolls::past::AS_OF;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response, TEXT};
+use crate::notes::Notes;
+use crate::notes::history;
+use crate::notes::pages::{self, Pages, Render};
+use crate::notes::past::AS_OF;
+use crate::notes::scrolls;
+use crate::notes::source::Source;
 
 /// The phext, for an endpoint that cannot read the past.
 fn current_phext(call: &Call<'_>) -> Result<String, ApiError> {
@@ -90,9 +91,13 @@ pub async fn get(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError>
     Ok(response)
 }
 
-pub async fn checksum(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
+pub async fn checksum(
+    call: &Call<'_>,
+    caller: &Caller,
+    notes: &Notes,
+) -> Result<Response, ApiError> {
     let phext = current_phext(call)?;
-    let (checksum, applied) = measure::checksum(call, caller, &phext).await?;
+    let (checksum, applied) = measure::checksum(call, caller, notes, &phext).await?;
     let mut response = response::text(checksum_hex(checksum.value));
     text::mark_omitted(&mut response, checksum.omitted);
     response::mark_stale(&mut response, applied);

@@ -8,9 +8,9 @@ use ranch_proto::coordinate::PATH_BYTES_MAX;
 use ranch_proto::schema::{Attributes, Change, ChangeKind};
 
 use super::Cursor;
-use crate::core::forward::ForwardError;
-use crate::core::response::version_info;
+use crate::forwarding::forward::ForwardError;
 use crate::http::date;
+use crate::notes::version_info;
 
 /// What ends a server-sent event.
 const END: &[u8] = b"\n\n";

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use ranch_proto::schema::{ChangesReply, ListChanges};
 
 use super::{Cursor, Recent, SharedChange};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
 
 #[derive(Debug)]
 pub struct Position {

@@ -11,9 +11,9 @@ use utoipa::ToSchema;
 
 use super::plan::{NAME_MEMORY, NOTE_BYTES_MAX, text_of};
 use super::{PAGE_BYTES, PAGE_NOTES, PLANNING_TIMEOUT, decode, read_texts};
-use crate::core::error::ApiError;
-use crate::core::scrolls::ScrollAddress;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::error::ApiError;
+use crate::notes::scrolls::ScrollAddress;
+use crate::notes::source::Source;
 
 /// Maximum notes in a response.
 const RESULTS_MAX: usize = 500;

@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use super::plan::Plan;
 use super::{LinkPlanner, decode, naming, read_texts};
-use crate::core::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls;
-use crate::core::scrolls::preconditions::Alternatives;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::notes::preconditions::Alternatives;
+use crate::notes::scrolls;
+use crate::notes::source::Source;
 
 /// Maximum attempts to write a note to which others keep appending, or which they keep replacing.
 const ATTEMPTS: u32 = 8;

@@ -8,11 +8,12 @@ use ranch_proto::schema::{self, AddParts, CommandResult, OpStatus};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, UploadId};
-use crate::core::request::call::Call;
-use crate::core::scrolls::{self, ScrollAddress, history};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, UploadId};
+use crate::forwarding::request::call::Call;
+use crate::notes::history;
+use crate::notes::scrolls::{self, ScrollAddress};
 
 /// Wait between attempts.
 const PAUSE: Duration = Duration::from_millis(400);

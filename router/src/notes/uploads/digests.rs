@@ -17,7 +17,7 @@ use ranch_proto::phext::find_delimiter;
 use ranch_proto::sizes::INLINE_MAX;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::core::forward::{UploadId, text_of_upload};
+use crate::forwarding::forward::{UploadId, text_of_upload};
 
 /// Maximum uploads whose digests are kept. Each takes about 5 KiB.
 const UPLOADS_MAX: usize = 256;

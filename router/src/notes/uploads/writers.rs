@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::core::forward::UploadId;
+use crate::forwarding::forward::UploadId;
 
 /// A channel for each tenant and upload. Each running request holds one of its receivers.
 #[derive(Default)]

@@ -9,8 +9,8 @@ use ranch_compression::{Decoder, decompress};
 use ranch_platform::shares::{Owner, Share};
 
 use super::{check_progress, next_data};
-use crate::core::app::App;
-use crate::core::error::ApiError;
+use crate::forwarding::app::App;
+use crate::forwarding::error::ApiError;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 

@@ -8,9 +8,9 @@ use ranch_proto::versions::Feature;
 
 use super::schedules::check_name;
 use crate::cluster::backup;
-use crate::core::describe::{Description, json, reply};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, json, reply};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::{input, propose};
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -12,9 +12,9 @@ use ranch_proto::schema::{
 use ranch_proto::{Directory, hex};
 
 use super::BYTES;
-use crate::core::describe::{NUMBER, Parameter, STRING, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{NUMBER, Parameter, STRING, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
 

@@ -15,9 +15,9 @@ use ranch_proto::{Directory, GroupId, NodeId};
 
 use super::{check_space, propose};
 use crate::cluster::tenant_moves;
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::input;
 use crate::http::date::now_ms;
 use crate::http::response::{self, Response};

@@ -12,9 +12,9 @@ use ranch_proto::schema::{
 
 use super::{check_space, propose};
 use crate::cluster::tenant_moves;
-use crate::core::describe::{Description, NUMBER, Parameter, Reply, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, NUMBER, Parameter, Reply, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::TENANT_ID;
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -7,9 +7,9 @@ use ranch_net::tls::CertificateId;
 use ranch_proto::schema::meta_command::Action;
 
 use super::{FORCE, propose};
-use crate::core::describe::{Description, Parameter, STRING, argument, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, Parameter, STRING, argument, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::Change;
 use crate::http::response::{self, Response};
 

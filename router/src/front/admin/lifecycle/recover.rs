@@ -6,9 +6,9 @@ use http::StatusCode;
 use ranch_api::admin::{RecoverRequest, RecoverResponse};
 use ranch_proto::schema::RecoveryRequest;
 
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::{audit, input};
 use crate::http::response::{self, Response};
 
@@ -21,7 +21,7 @@ pub async fn respond(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError
     };
     let lost = names.iter().map(find).collect::<Result<_, _>>()?;
     if !dry_run {
-        crate::core::auth::access::note_write();
+        crate::forwarding::auth::access::note_write();
         audit(call, "recover", &names.join(","));
     }
     let plan = call.forward().recover(RecoveryRequest { lost, dry_run }).await?;

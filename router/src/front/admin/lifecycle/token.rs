@@ -9,10 +9,10 @@ use ranch_proto::join_token;
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action, record::Entity};
 
 use super::propose;
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::{Change, change_directory};
 use crate::front::admin::tenants::input;
 use crate::http::date;

@@ -5,9 +5,9 @@ use ranch_api::admin::FinishUpgradeResponse;
 use ranch_proto::schema::{RaiseVersion, meta_command::Action, record};
 
 use super::propose;
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
 
 /// Raises the cluster version to the newest that all nodes are recorded to support. The meta group

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ranch_proto::schema::{LoadCounters, MetricFamily, TenantLoads};
 
 use super::tenants::OTHER;
-use crate::core::accounting::tenant_loads::LoadSample;
+use crate::forwarding::accounting::tenant_loads::LoadSample;
 use crate::metrics::text::Page;
 
 /// Adds the metrics of at most `limit` tenants, and the sum of the others.

@@ -12,8 +12,8 @@ use ranch_proto::schema::{
 };
 use tokio::time::timeout;
 
-use crate::core::app::App;
-use crate::core::forward::{ForwardError, TenantLocation};
+use crate::forwarding::app::App;
+use crate::forwarding::forward::{ForwardError, TenantLocation};
 
 pub(super) const OTHER: &str = "_other";
 /// Maximum wait for one page of a shard's usages. After it, its tenants are left out, and

@@ -10,14 +10,14 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{TenantStatus, check_home_zone, input, keys, propose_for_tenant, status};
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::metadata::tenant_records::data_dir;
-use crate::core::request::call::Call;
-use crate::core::scrolls::exclusions;
+use crate::describe::{Description, json};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::metadata::tenant_records::data_dir;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::exclusions;
 
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]

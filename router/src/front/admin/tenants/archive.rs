@@ -28,18 +28,18 @@ use ranch_proto::sizes::SCROLL_MAX;
 use serde_json::Value;
 
 use super::{TENANT_ID, show};
-use crate::core::app::App;
-use crate::core::describe::{BINARY, Description, reply};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::spool::{Spool, SpoolReader};
-use crate::core::response::output::Output;
-use crate::core::scrolls::pages::{self, Pages};
-use crate::core::scrolls::phext_text::Writer;
-use crate::core::scrolls::phexts::PhextPages;
-use crate::core::scrolls::source::Source;
+use crate::describe::{BINARY, Description, reply};
+use crate::forwarding::app::App;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::spool::{Spool, SpoolReader};
+use crate::forwarding::response::output::Output;
 use crate::http::response::{self, Response};
+use crate::notes::pages::{self, Pages};
+use crate::notes::phext_text::Writer;
+use crate::notes::phexts::PhextPages;
+use crate::notes::source::Source;
 use large_file::LargeFile;
 
 /// Maximum bytes of a file that is assembled in memory. A larger one goes through a temporary file.

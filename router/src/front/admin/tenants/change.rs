@@ -12,11 +12,11 @@ use utoipa::ToSchema;
 
 use super::input::{self, PatchField};
 use super::{State, TENANT_ID, check_home_zone, propose_for_tenant, purge, show, status};
-use crate::core::describe::{Description, FLAG, Parameter, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::exclusions;
+use crate::describe::{Description, FLAG, Parameter, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
+use crate::notes::exclusions;
 
 /// Body of PATCH. An absent field stays as it is; null clears it or lifts a limit.
 #[derive(Default, Deserialize, ToSchema)]

@@ -10,18 +10,19 @@ use ranch_proto::schema::{
 };
 
 use super::{input, keys};
-use crate::core::accounting::{call_accounting, call_token};
-use crate::core::auth::{self, Caller, confirmations};
-use crate::core::describe::{Description, IDEMPOTENCY_KEY, json};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::scrolls::{authors, scope};
+use crate::describe::{Description, IDEMPOTENCY_KEY, json};
+use crate::forwarding::accounting::{call_accounting, call_token};
+use crate::forwarding::auth::scope;
+use crate::forwarding::auth::{self, Caller, confirmations};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::{Change, change_directory, retry_key};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::authors;
 
 /// Maximum size of a request for a key, in bytes.
 const BODY_BYTES_MAX: u64 = 8 << 10;

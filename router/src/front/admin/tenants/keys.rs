@@ -14,12 +14,12 @@ use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::
 use ranch_proto::versions::Feature;
 
 use super::{TENANT_ID, input, propose, record_of};
-use crate::core::describe::{Description, Parameter, STRING, argument, json, query};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::metadata::tenant_records::key_record;
-use crate::core::request::call::Call;
-use crate::core::scrolls::scope;
+use crate::describe::{Description, Parameter, STRING, argument, json, query};
+use crate::forwarding::auth::scope;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::metadata::tenant_records::key_record;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::{Change, change_directory};
 use crate::http::date;
 use crate::http::response::{self, Response};

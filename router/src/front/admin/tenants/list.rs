@@ -5,9 +5,9 @@ use ranch_api::admin::{TenantCount, TenantShard};
 use ranch_proto::Directory;
 use ranch_proto::schema::TenantRecord;
 
-use crate::core::describe::{NUMBER, Parameter, STRING, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{NUMBER, Parameter, STRING, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 
 /// Maximum number of tenants on a page.
 pub(super) const LIMIT_MAX: usize = 1_000;

@@ -10,10 +10,10 @@ use ranch_api::admin::{LoadResponse, TenantRates};
 use ranch_proto::Directory;
 use ranch_proto::schema::{LoadCounters, TenantLoads};
 
-use crate::core::accounting::tenant_loads::{LoadSample, sample};
-use crate::core::describe::{Description, Parameter, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, Parameter, json, query};
+use crate::forwarding::accounting::tenant_loads::{LoadSample, sample};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
 
 const SECONDS_DEFAULT: u64 = 2;

@@ -4,9 +4,9 @@ use http::StatusCode;
 use ranch_proto::schema::{ClearLoss, meta_command::Action};
 
 use super::{TENANT_ID, propose_for_tenant, show};
-use crate::core::describe::{Description, Parameter, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, Parameter, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
 
 /// Clears the mark that `recovered_ms` names, or else the one that this router knows.

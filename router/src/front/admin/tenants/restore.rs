@@ -24,10 +24,10 @@ use ranch_proto::stage::COMMAND_BYTES_MAX;
 
 use super::list::{PAGING, Page};
 use super::{TENANT_ID, input, keys, propose, propose_for_tenant, status};
-use crate::core::describe::{BINARY_BODY, Description, FLAG, Parameter, json, query};
-use crate::core::error::ApiError;
-use crate::core::forward::TenantLocation;
-use crate::core::request::call::Call;
+use crate::describe::{BINARY_BODY, Description, FLAG, Parameter, json, query};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::TenantLocation;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -15,12 +15,12 @@ use utoipa::ToSchema;
 use super::input::mb;
 use super::list::{LIMIT_MAX, PAGING, Page};
 use super::{TENANT_ID, TenantStatus, status};
-use crate::core::describe::{Description, json};
-use crate::core::error::ApiError;
-use crate::core::forward::TenantLocation;
-use crate::core::metadata::tenant_records::data_dir;
-use crate::core::request::call::Call;
-use crate::core::scrolls::scope;
+use crate::describe::{Description, json};
+use crate::forwarding::auth::scope;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::TenantLocation;
+use crate::forwarding::metadata::tenant_records::data_dir;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
 use crate::http::response::{self, BodyError, JSON, Pieces, Response};
 

@@ -14,14 +14,14 @@ use ranch_proto::{Directory, GroupId};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::core::app::App;
-use crate::core::describe::{self, Description, json, query};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::source::Source;
+use crate::describe::{self, Description, json, query};
+use crate::forwarding::app::App;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::metrics;
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::source::Source;
 
 const LIMIT_DEFAULT: u64 = 50;
 const LIMIT_MAX: u64 = 200;

@@ -20,13 +20,14 @@ use tokio::sync::{Notify, watch as state};
 use tokio::time::Instant;
 
 use super::{COMMENT, Follower, Resource, StreamEvent, updated};
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::request::params::path_argument;
-use crate::core::scrolls::watcher;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::path_argument;
 use crate::front::mcp::{protocol, required, resources};
 use crate::http::response::{self, BodyError, EVENTS, Response};
+use crate::notes::Notes;
+use crate::notes::watcher;
 
 const SESSION: HeaderName = HeaderName::from_static("mcp-session-id");
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -181,6 +182,7 @@ fn session(call: &Call<'_>, caller: &Caller) -> Option<String> {
 pub fn open(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     sessions: &Arc<Sessions>,
 ) -> Result<Response, ApiError> {
     // Clients take this to mean that there is no stream for them.
@@ -189,7 +191,7 @@ pub fn open(
     let last = call.headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok());
     // No router issues longer ids.
     let last = last.filter(|id| id.len() <= EVENT_ID_MAX);
-    let follower = Follower::new(call, caller)?;
+    let follower = Follower::new(call, caller, notes)?;
     let entry = OpenStream::new(sessions, session, last.and_then(Subscriptions::parse));
     let mut subscriptions = entry.subscriptions.subscribe();
     if !subscriptions.borrow().resources.is_empty() {

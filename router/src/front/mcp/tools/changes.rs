@@ -11,15 +11,16 @@ use tokio::time::Instant;
 
 use super::list::Details;
 use super::{Items, ToolError};
-use crate::core::auth::Caller;
-use crate::core::change_feeds::{Cursor, SharedChange};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::trace;
-use crate::core::scrolls::watcher::{self, Waited, Watcher};
-use crate::core::scrolls::{authors, history};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::trace;
 use crate::http::date;
+use crate::notes::Notes;
+use crate::notes::change_feeds::{Cursor, SharedChange};
+use crate::notes::watcher::{self, Waited, Watcher};
+use crate::notes::{authors, history};
 
 /// Number of changes if the agent specifies no start.
 const LATEST: usize = 50;
@@ -107,6 +108,7 @@ pub async fn scroll_history(
 pub async fn recent_changes(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     Recent { phext, pattern, after, wait }: Recent,
 ) -> Result<CallToolResult, ToolError> {
     let wait = wait.unwrap_or(0);
@@ -119,7 +121,7 @@ pub async fn recent_changes(
     let list = ListChanges { phext, pattern: pattern.to_wire(), ..ListChanges::default() };
     let outcome = match after {
         Some(after) => {
-            let watcher = Watcher::new(call, caller, after, list, pattern)?;
+            let watcher = Watcher::new(call, caller, notes, after, list, pattern)?;
             trace::expect_wait(wait);
             following(call, caller, watcher, Duration::from_secs(wait)).await
         }

@@ -10,14 +10,15 @@ use serde::Serialize;
 
 use super::super::RESULT_BYTES_MAX;
 use super::ToolError;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::history::{self, Part};
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{ScrollAddress, expiry, pages};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
+use crate::notes::history::{self, Part};
+use crate::notes::scrolls::ScrollAddress;
+use crate::notes::source::Source;
+use crate::notes::{expiry, pages};
 
 /// Maximum attempts to read a part of a text that keeps changing.
 const ATTEMPTS: u32 = 8;

@@ -4,9 +4,9 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Deserialize;
 
 use super::{ToolError, phext};
-use crate::core::auth::Caller;
-use crate::core::request::call::Call;
-use crate::core::scrolls::steps::{Operation, Transfer};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::request::call::Call;
+use crate::notes::steps::{Operation, Transfer};
 
 /// Maximum changes that a dry run shows to an agent.
 const PREVIEW_MAX: usize = 20;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use ranch_proto::Pattern;
 use ranch_proto::schema::ScanScrolls;
 
-use crate::core::auth::Caller;
-use crate::core::request::call::Call;
-use crate::core::scrolls::pages::{self, Pages};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::request::call::Call;
+use crate::notes::pages::{self, Pages};
 
 /// Largest text that is searched for a passage, in bytes.
 const TEXT_BYTES_MAX: usize = 1 << 20;

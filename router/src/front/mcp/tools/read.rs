@@ -5,12 +5,12 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 
 use super::{Excerpt, Items, ToolError};
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::past;
-use crate::core::scrolls::phexts::{self, Phext, PhextPages};
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
+use crate::notes::past;
+use crate::notes::phexts::{self, Phext, PhextPages};
+use crate::notes::source::Source;
 
 /// The types of pictures that models accept.
 const PICTURES: [&str; 4] = ["image/gif", "image/jpeg", "image/png", "image/webp"];

@@ -7,12 +7,12 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 
 use super::ToolError;
-use crate::core::auth::Caller;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::past::printed;
-use crate::core::scrolls::search;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::http::date;
+use crate::notes::past::printed;
+use crate::notes::search;
 
 /// Maximum results in a response. This keeps the response below its size limit.
 const LIMIT_MAX: u32 = 25;

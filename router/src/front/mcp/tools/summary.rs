@@ -6,9 +6,9 @@ use std::borrow::Cow;
 use ranch_front_matter::{Note, Value, properties};
 use ranch_proto::schema::{GetScroll, Scroll};
 
-use crate::core::forward::ForwardError;
-use crate::core::line_ends::with_line_feeds;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::forward::ForwardError;
+use crate::notes::line_ends::with_line_feeds;
+use crate::notes::source::Source;
 
 /// Maximum bytes of the texts in one reply of the shard.
 const BATCH_BYTES_MAX: u32 = 512 << 10;

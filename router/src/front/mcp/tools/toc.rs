@@ -16,13 +16,13 @@ use super::super::RESULT_BYTES_MAX;
 use super::list::Details;
 use super::summary::{Summary, short};
 use super::{Items, ToolError};
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::version_info::printed_hash;
-use crate::core::scrolls::source::Source;
-use crate::core::scrolls::{pages, scroll_counts};
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::notes::source::Source;
+use crate::notes::version_info::printed_hash;
+use crate::notes::{pages, scroll_counts};
 
 /// Size at which a first page without a `limit` ends, in bytes.
 const FIRST_PAGE_BYTES: usize = 3_500;

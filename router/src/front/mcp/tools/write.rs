@@ -11,17 +11,18 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Excerpt, ToolError, lookalikes};
-use crate::core::auth::{self, Caller};
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::hash::hash;
-use crate::core::scrolls::expiry::{self, Lifetime};
-use crate::core::scrolls::merge::{self, Written};
-use crate::core::scrolls::preconditions::Alternatives;
-use crate::core::scrolls::source::{Source, reading_bytes};
-use crate::core::scrolls::{self, ScrollAddress, history};
+use crate::forwarding::auth::{self, Caller};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::hash::hash;
 use crate::http::SMALL_BYTES;
+use crate::notes::expiry::{self, Lifetime};
+use crate::notes::history;
+use crate::notes::merge::{self, Written};
+use crate::notes::preconditions::Alternatives;
+use crate::notes::scrolls::{self, ScrollAddress};
+use crate::notes::source::{Source, reading_bytes};
 
 const DELETED: &str = "The empty text has deleted the scroll. To undo this, find its last revision \
                        with scroll_history, read it with read_scroll, and write it again.";

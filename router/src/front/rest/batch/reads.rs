@@ -7,9 +7,9 @@ use prost::Message as _;
 use ranch_platform::shares::Share;
 use ranch_proto::schema::{GetScroll, Scroll};
 
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::notes::source::Source;
 
 /// Maximum total size of the texts that a batch reads, in bytes.
 const READ_MAX: u64 = 16 << 20;

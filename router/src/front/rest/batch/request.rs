@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use utoipa::ToSchema;
 
-use crate::core::error::ApiError;
+use crate::forwarding::error::ApiError;
 
 #[derive(Debug, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -227,7 +227,7 @@ fn unexpected<E: de::Error>(name: &str, known: &str) -> E {
 
 /// The names that [`kind_of`] accepts.
 fn kind_names() -> utoipa::openapi::Object {
-    crate::core::describe::schema::one_of(&["read", "write", "append", "delete", "touch"])
+    crate::describe::schema::one_of(&["read", "write", "append", "delete", "touch"])
 }
 
 fn kind_of<E: de::Error>(name: &str) -> Result<Kind, E> {

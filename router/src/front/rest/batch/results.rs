@@ -6,11 +6,12 @@ use http::header::HeaderValue;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{Attributes, Op, OpResult, op::Kind};
 
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::response::output::Output;
-use crate::core::scrolls::{REVISION, UNDOABLE, expiry};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::response::output::Output;
 use crate::http::response::{JSON, Response};
+use crate::notes::expiry;
+use crate::notes::scrolls::{REVISION, UNDOABLE};
 
 /// Becomes a `ranch_api::batch::OpResult` in the response, without a copy of its text.
 #[derive(Debug, Default)]

@@ -20,11 +20,11 @@ use ranch_proto::schema::{
 };
 use ranch_proto::sizes::SCROLL_COST;
 
-use crate::core::app::App;
-use crate::core::auth::Caller;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::request::hash::hash;
+use crate::forwarding::app::App;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::hash::hash;
 
 /// Maximum operations and bytes of one command. A single operation may exceed the byte limit.
 const OPS_MAX: usize = 256;

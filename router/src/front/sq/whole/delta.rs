@@ -15,17 +15,17 @@ use futures_util::stream::{self, FuturesOrdered, StreamExt};
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::pages::{Page, Pages};
-use crate::core::scrolls::phext_text::{Writer, numeric};
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::front::sq::whole::listing::{self, Comparison, Listing};
 use crate::front::sq::whole::text::{self, Size};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response, TEXT};
+use crate::notes::pages::{Page, Pages};
+use crate::notes::phext_text::{Writer, numeric};
+use crate::notes::source::Source;
 
 /// The marker for a listed scroll that does not exist.
 const MISSING: Bytes = Bytes::from_static(b"---sq:Scroll-Missing---");

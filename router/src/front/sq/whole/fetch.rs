@@ -11,16 +11,16 @@ use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::{Coordinate, hex};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::scrolls::phext_text::PIECE_BYTES;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
+use crate::notes::phext_text::PIECE_BYTES;
+use crate::notes::source::Source;
 
 /// Parsed, a short name takes up to 32 times its length in memory.
 const LIMIT: BodyLimit =

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use ranch_platform::shares::Share;
 use ranch_proto::Coordinate;
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::request::body::{self, BodyLimit};
-use crate::core::request::call::Call;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::body::{self, BodyLimit};
+use crate::forwarding::request::call::Call;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 

@@ -9,12 +9,13 @@ use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{MeasurePhext, PhextSize, read_reply, read_request};
 
 use super::text;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::source::Source;
-use crate::core::transfers::checksum_cache::PhextChecksum;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::notes::Notes;
+use crate::notes::checksum_cache::PhextChecksum;
+use crate::notes::source::Source;
 
 /// Has the shard measure a phext. The second value is the applied index of a stale read.
 pub(super) async fn measure(
@@ -53,11 +54,12 @@ pub(super) async fn size_of_text(
 pub(super) async fn checksum(
     call: &Call<'_>,
     caller: &Caller,
+    notes: &Notes,
     phext: &str,
 ) -> Result<(PhextChecksum, Option<u64>), ApiError> {
     let source = Source::new(call, caller)?;
     let (before, applied) = version(&source, phext).await?;
-    if let Some(checksum) = call.app.checksums.get(caller, phext, &before) {
+    if let Some(checksum) = notes.checksums.get(caller, phext, &before) {
         return Ok((checksum, applied));
     }
     let (mut text, applied) = text::open(call, caller, phext.to_owned()).await?;
@@ -73,7 +75,7 @@ pub(super) async fn checksum(
         && applied.is_none()
         && version(&source, phext).await.is_ok_and(|(after, _)| after == before)
     {
-        call.app.checksums.insert(caller, phext, &before, checksum);
+        notes.checksums.insert(caller, phext, &before, checksum);
     }
     Ok((checksum, applied))
 }

@@ -10,20 +10,20 @@ use futures_util::stream;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{GetScroll, ScanScrolls, Scroll};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::body::BodyLimit;
-use crate::core::request::call::Call;
-use crate::core::request::params::Query;
-use crate::core::response::output::Output;
-use crate::core::scrolls::pages::{self, Pages};
-use crate::core::scrolls::phext_text::PIECE_BYTES;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::body::BodyLimit;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::request::params::Query;
+use crate::forwarding::response::output::Output;
 use crate::front::sq::whole::fetch::{BYTES_AT_ONCE, SCROLLS_AT_ONCE};
 use crate::front::sq::whole::listing;
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
+use crate::notes::pages::{self, Pages};
+use crate::notes::phext_text::PIECE_BYTES;
+use crate::notes::source::Source;
 
 /// Maximum coordinates in a set, and maximum named ones among them.
 const SET_MAX: usize = 1_000_000;

@@ -3,9 +3,9 @@
 use ranch_proto::hex;
 use ranch_proto::schema::Scroll;
 
-use crate::core::forward::ForwardError;
-use crate::core::response::output::Output;
-use crate::core::scrolls::pages::{self, Render};
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::response::output::Output;
+use crate::notes::pages::{self, Render};
 
 /// `{"algorithm":"xxh3_128","hashes":[{"coordinate":"…","hash":"…"},…],"scrolls":N}`.
 #[derive(Default)]

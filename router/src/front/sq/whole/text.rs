@@ -8,15 +8,15 @@ use http::header::{HeaderName, HeaderValue};
 use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::{CountScrolls, ListPhexts, ScanScrolls, Scroll};
 
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::scrolls::pages::{Page, Pages};
-use crate::core::scrolls::phext_text::{Writer, numeric};
-use crate::core::scrolls::scroll_counts;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
 use crate::http::response::Response;
+use crate::notes::pages::{Page, Pages};
+use crate::notes::phext_text::{Writer, numeric};
+use crate::notes::scroll_counts;
+use crate::notes::source::Source;
 
 /// The text of a phext that is being sent.
 pub struct Text {

@@ -19,15 +19,15 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::measure::measure;
-use crate::core::auth::Caller;
-use crate::core::error::ApiError;
-use crate::core::forward::ForwardError;
-use crate::core::request::call::Call;
-use crate::core::response::output::Output;
-use crate::core::scrolls::pages::{self, Pages, Render};
-use crate::core::scrolls::scroll_counts;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::auth::Caller;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::ForwardError;
+use crate::forwarding::request::call::Call;
+use crate::forwarding::response::output::Output;
 use crate::http::response::{self, JSON, Response};
+use crate::notes::pages::{self, Pages, Render};
+use crate::notes::scroll_counts;
+use crate::notes::source::Source;
 
 /// Components of a coordinate.
 const COMPONENTS: usize = 9;

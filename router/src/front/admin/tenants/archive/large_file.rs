@@ -10,8 +10,8 @@ use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::sizes::parts_of;
 
 use super::line_start;
-use crate::core::forward::ForwardError;
-use crate::core::scrolls::source::Source;
+use crate::forwarding::forward::ForwardError;
+use crate::notes::source::Source;
 
 const LINE_END: &str = "\"}\n";
 

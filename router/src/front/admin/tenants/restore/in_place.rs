@@ -9,9 +9,9 @@ use ranch_proto::schema::{
     InPlaceRestore, PatchTenant, TenantRecord, meta_command::Action, patch_tenant::Field,
 };
 
-use crate::core::describe::{Description, Parameter, Reply, STRING, query, reply};
-use crate::core::error::ApiError;
-use crate::core::request::call::Call;
+use crate::describe::{Description, Parameter, Reply, STRING, query, reply};
+use crate::forwarding::error::ApiError;
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::{TENANT_ID, propose_for_tenant};
 use crate::http::date;
 use crate::http::response::{self, Response};

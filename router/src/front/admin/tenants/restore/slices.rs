@@ -12,11 +12,11 @@ use ranch_proto::schema::{
 use ranch_proto::sizes::INLINE_MAX;
 
 use super::{op_of, restoring};
-use crate::core::describe::{BINARY_BODY, Description, NUMBER, Parameter, STRING, query, reply};
-use crate::core::error::ApiError;
-use crate::core::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
-use crate::core::request::call::Call;
-use crate::core::transfers::cutting::take_group;
+use crate::describe::{BINARY_BODY, Description, NUMBER, Parameter, STRING, query, reply};
+use crate::forwarding::cutting::take_group;
+use crate::forwarding::error::ApiError;
+use crate::forwarding::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
+use crate::forwarding::request::call::Call;
 use crate::front::admin::tenants::TENANT_ID;
 use crate::http::response::{self, Response};
 
