@@ -69,7 +69,6 @@ pub trait Handler: Send + Sync + 'static {
 
 /// Serves connections. There is one for the whole router.
 pub struct Protocol {
-    builder: Builder<StreamExecutor>,
     listening_port: u16,
     timeouts: Timeouts,
     https: Option<Arc<HttpsFiles>>,
@@ -96,26 +95,8 @@ impl Protocol {
         pauses: Arc<Pauses>,
         stalls: Stalls,
     ) -> Self {
-        let mut builder = Builder::new(StreamExecutor);
-        builder
-            .http1()
-            .timer(TokioTimer::new())
-            // `DeadlineStream` enforces this deadline instead.
-            .header_read_timeout(None)
-            .half_close(true)
-            .max_buf_size(BUFFER_MAX);
-        builder
-            .http2()
-            .timer(TokioTimer::new())
-            .keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT)
-            .max_send_buf_size(SEND_BUFFER_MAX)
-            .max_concurrent_streams(STREAMS_MAX)
-            .max_header_list_size(BUFFER_MAX as u32)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW);
         let ending = Arc::default();
-        Self { builder, listening_port, timeouts, https, metrics, pauses, stalls, ending }
+        Self { listening_port, timeouts, https, metrics, pauses, stalls, ending }
     }
 
     /// From now on, each connection closes after its next response.
@@ -170,9 +151,11 @@ impl Protocol {
             earlier_pauses,
         });
         let (slot_of_requests, ending) = (Arc::clone(&slot), Arc::clone(&self.ending));
-        let stalls = self.stalls.clone();
+        let (stalls, streams) = (self.stalls.clone(), StreamExecutor::default());
+        let builder = builder(streams.clone());
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;
+            let reset = multiplexed.then(|| streams.announce_stream());
             let in_flight = client.activity.begin(multiplexed);
             let sender =
                 Sender { connection: Arc::clone(&client), arrived: std::time::Instant::now() };
@@ -200,12 +183,13 @@ impl Protocol {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 response::begin(&mut response, in_flight);
-                Ok::<_, Infallible>(response.map(|body| WatchedBody::new(body, &stalls, &slot)))
+                let watch = |body| WatchedBody::new(body, &stalls, &slot, reset);
+                Ok::<_, Infallible>(response.map(watch))
             }
         });
         let guarded =
             DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());
-        let connection = self.builder.serve_connection(guarded, service).into_owned();
+        let connection = builder.serve_connection(guarded, service).into_owned();
         let connection = pin!(drain.watch(connection));
         let ended = tokio::select! {
             biased;
@@ -217,6 +201,29 @@ impl Protocol {
             tracing::debug!(number, %error, "a connection ended early");
         }
     }
+}
+
+/// hyper's settings for a connection.
+fn builder(streams: StreamExecutor) -> Builder<StreamExecutor> {
+    let mut builder = Builder::new(streams);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        // `DeadlineStream` enforces this deadline instead.
+        .header_read_timeout(None)
+        .half_close(true)
+        .max_buf_size(BUFFER_MAX);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .max_send_buf_size(SEND_BUFFER_MAX)
+        .max_concurrent_streams(STREAMS_MAX)
+        .max_header_list_size(BUFFER_MAX as u32)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW);
+    builder
 }
 
 /// The response to a client whose head is too slow. hyper has no request to respond to then.

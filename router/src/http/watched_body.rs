@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
 use http_body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::http::SMALL_BYTES;
@@ -16,26 +17,32 @@ use crate::http::connection_limit::Slot;
 use crate::http::response::{BodyError, ResponseBody};
 use crate::http::stalls::{Client, Stalls, Waiting};
 
-tokio::task_local! {
-    /// Resets the current HTTP/2 stream.
-    static STREAM: Arc<Notify>;
-}
+/// Runs the tasks of one connection's HTTP/2 streams. A proxy may send other tenants' requests on
+/// the same connection, so each stream can end alone.
+///
+/// hyper calls the service for a new stream, and then passes the stream's task to the executor,
+/// before it accepts the next one. So the signal that the service has just made belongs to that
+/// task.
+#[derive(Clone, Default)]
+pub struct StreamExecutor(Arc<Mutex<Option<Arc<Notify>>>>);
 
-/// Runs the tasks of HTTP/2 streams. A proxy may send other tenants' requests on the same
-/// connection, so each stream can end alone.
-#[derive(Clone)]
-pub struct StreamExecutor;
+impl StreamExecutor {
+    /// Returns the signal that resets the stream for which hyper is calling the service.
+    pub fn announce_stream(&self) -> Arc<Notify> {
+        Arc::clone(self.0.lock().insert(Arc::default()))
+    }
+}
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
     fn execute(&self, stream: F) {
-        let (reset, stream) = (Arc::<Notify>::default(), Box::pin(stream));
-        tokio::spawn(STREAM.scope(Arc::clone(&reset), async move {
+        let (reset, stream) = (self.0.lock().take().unwrap_or_default(), Box::pin(stream));
+        tokio::spawn(async move {
             tokio::select! {
                 biased;
                 () = stream => {}
                 () = reset.notified() => {}
             }
-        }));
+        });
     }
 }
 
@@ -44,10 +51,14 @@ pub struct WatchedBody(ResponseBody, Option<Arc<Client>>);
 pub struct Piece(Bytes, Option<Waiting>);
 
 impl WatchedBody {
-    /// Must run in the request's task. A small response fits into the socket's buffer, unless the
-    /// flow control of HTTP/2 holds it back.
-    pub fn new(body: ResponseBody, stalls: &Stalls, slot: &Slot) -> Self {
-        let stream = STREAM.try_with(Arc::clone).ok();
+    /// `stream` resets the request's HTTP/2 stream. A small response fits into the socket's buffer,
+    /// unless the flow control of HTTP/2 holds it back.
+    pub fn new(
+        body: ResponseBody,
+        stalls: &Stalls,
+        slot: &Slot,
+        stream: Option<Arc<Notify>>,
+    ) -> Self {
         let is_large = body.known_length().is_none_or(|length| length as u64 > SMALL_BYTES);
         let client =
             body.admission.as_ref().filter(|_| is_large || stream.is_some()).map(|share| {
