@@ -29,7 +29,8 @@ use crate::forwarding::auth::{audit, confirmations, open_tenant, tokens};
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, RequestKey};
 use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::request::call::{Call, attempt_number};
+use crate::forwarding::request::context::RequestContext;
 use crate::forwarding::request::params::Query;
 use crate::forwarding::request::{body, body_hash, trace};
 use crate::forwarding::response::{compression, known_length};
@@ -60,7 +61,8 @@ const EXPLORER: &str = "/explorer";
 
 /// The state of a router: for forwarding, for the operations on notes, and for its front ends.
 pub struct Router {
-    pub app: Arc<App>,
+    /// For the router's own work. Each request gets its own [`App`].
+    pub background: App,
     notes: Notes,
     routes: Index,
     pub monitor: Monitor,
@@ -68,10 +70,19 @@ pub struct Router {
     oauth: Option<oauth::Server>,
 }
 
+/// What each step in handling a request needs.
+struct Exchange<'a> {
+    router: &'a Router,
+    /// Has the request's context.
+    app: &'a App,
+    peer: Peer,
+    parts: &'a Parts,
+}
+
 impl Router {
     /// Creates a router and starts to follow the tenants file, if there is one.
     pub fn new(shards: Arc<AnyShards>, options: Options) -> Result<Self, cors::OriginError> {
-        let app = Arc::new(App::new(Arc::clone(&shards), options)?);
+        let app = App::new(Arc::clone(&shards), options)?;
         let file = app.options.tenants_file.clone().map(|path| TenantsFile::start(shards, path));
         let oauth = oauth::Server::from_config(&app.options.oauth);
         let routes = Index::new(ROUTES.iter().filter(|route| match route.audience {
@@ -82,7 +93,7 @@ impl Router {
             _ => true,
         }));
         let (notes, monitor) = (Notes::default(), Monitor::new(file));
-        Ok(Self { app, notes, routes, monitor, sessions: Arc::default(), oauth })
+        Ok(Self { background: app, notes, routes, monitor, sessions: Arc::default(), oauth })
     }
 }
 
@@ -99,9 +110,12 @@ impl connection::Handler for Router {
 
 /// Handles one request. An error becomes a response, too.
 async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Incoming>) -> Response {
-    let (app, started) = (&router.app, Instant::now());
+    let started = Instant::now();
     let id = request_log::id_of(request.headers());
     let (parts, body) = request.into_parts();
+    let sender = (body.sender(), attempt_number(&parts.headers).unwrap_or(0));
+    let app = &router.background.with_context(Arc::new(RequestContext::new(Some(sender))));
+    let exchange = &Exchange { router, app, peer, parts: &parts };
     let target = router.routes.find(parts.uri.path());
     let route = target.route;
     let mut caller = None;
@@ -113,18 +127,18 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
             } else if has_transfer_coding(&parts.headers) {
                 Err(ApiError::TransferCoding)
             } else if !route.audience.needs_key() {
-                trace::end_admission();
-                Box::pin(serve_without_key(router, peer, &parts, body, route, &mut admission)).await
+                app.context.trace.end_admission();
+                Box::pin(serve_without_key(exchange, body, route, &mut admission)).await
             } else if route.audience == Audience::Browsers
                 && let Some(file) = Box::pin(explorer_file(app, peer, &parts)).await
             {
                 Ok(file)
             } else {
                 let (caller, admission) = (&mut caller, &mut admission);
-                pin!(authorize(router, peer, &parts, body, &target, caller, admission)).await
+                pin!(authorize(exchange, body, &target, caller, admission)).await
             }
         });
-        trace::follow(id.clone(), started, served).await
+        trace::follow(&app.context, id.clone(), started, served).await
     };
     let mut response = outcome.unwrap_or_else(|error| {
         app.metrics.error(error.kind());
@@ -167,7 +181,7 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     response
 }
 
-async fn explorer_file(app: &Arc<App>, peer: Peer, parts: &Parts) -> Option<Response> {
+async fn explorer_file(app: &App, peer: Peer, parts: &Parts) -> Option<Response> {
     let mut response = explorer::respond(parts)?;
     if compression::negotiate(peer, parts, &mut response) {
         let owner = Owner::tenant(EXPLORER);
@@ -178,14 +192,13 @@ async fn explorer_file(app: &Arc<App>, peer: Peer, parts: &Parts) -> Option<Resp
 
 /// Serves a health check or an OAuth request.
 async fn serve_without_key(
-    router: &Router,
-    Peer { connection, address, .. }: Peer,
-    parts: &Parts,
+    exchange: &Exchange<'_>,
     body: Incoming,
     route: &Route,
     admission: &mut RequestCharge<'_>,
 ) -> Outcome {
-    let Router { app, monitor, oauth, .. } = router;
+    let &Exchange { router: Router { monitor, oauth, .. }, app, peer, parts } = exchange;
+    let Peer { connection, address, .. } = peer;
     let (method, headers) = (&parts.method, &parts.headers);
     if let Audience::Oauth(_) = route.audience {
         admission.admit_for_oauth(app, parts, &body)?;
@@ -194,9 +207,8 @@ async fn serve_without_key(
     preconditions::reject(headers, method.is_safe())?;
     match (endpoint.handler, oauth) {
         (Handler::Oauth(run), Some(server)) => {
-            let (query, sender, retry_key) = (&Query::parse(None)?, &body.sender(), None);
-            let call =
-                &Call { app, connection, address, sender, method, headers, query, retry_key };
+            let (query, retry_key) = (&Query::parse(None)?, None);
+            let call = &Call { app, connection, address, method, headers, query, retry_key };
             let body = oauth::read_body(call, body).await?;
             let query = parts.uri.query().unwrap_or_default();
             run(handler::Oauth { call, server, query, body }).await
@@ -217,15 +229,13 @@ async fn serve_without_key(
 /// Identifies the caller, which is stored in `seen`, checks that it belongs to the route's
 /// audience, and serves the request.
 async fn authorize(
-    router: &Router,
-    peer: Peer,
-    parts: &Parts,
+    exchange: &Exchange<'_>,
     body: Incoming,
     target: &Target<'_>,
     seen: &mut Option<Caller>,
     admission: &mut RequestCharge<'_>,
 ) -> Outcome {
-    let (app, route) = (&router.app, target.route);
+    let (&Exchange { app, peer, parts, .. }, route) = (exchange, target.route);
     let mut identity = match identify_caller(app, route, parts, &body).await {
         Err(ApiError::Unauthorized) => open_tenant::identify(app, peer, parts)?,
         identified => identified?,
@@ -242,13 +252,13 @@ async fn authorize(
             Some(tenant(app, identity, &parts.headers, query.as_ref().ok()).await?)
         }
         (Audience::Local, _) => {
-            return Box::pin(serve_locally(router, peer, parts, route, &identity, query)).await;
+            return Box::pin(serve_locally(exchange, route, &identity, query)).await;
         }
         (Audience::AnyKey | Audience::Browsers, _) | (_, Identity::Admin) => None,
         (_, Identity::Tenant(_)) => return Err(ApiError::AdminKeyNeeded),
     };
     // Pinned here, so that the enclosing futures each hold a reference instead of a copy.
-    let served = pin!(serve(router, peer, parts, body, target, seen.as_ref(), query));
+    let served = pin!(serve(exchange, body, target, seen.as_ref(), query));
     let access = Access { app, headers: &parts.headers, kind, caller: seen.as_ref() };
     let served = pin!(access.enforce(served));
     match &*seen {
@@ -287,18 +297,17 @@ fn note_sender(app: &App, identity: &Identity, headers: &HeaderMap) {
         }
         Identity::Admin | Identity::Metrics => ("", auth::find_key(&directory, headers)),
     };
-    trace::identify(tenant, key, directory.epoch);
+    app.context.trace.identify(tenant, key, directory.epoch);
 }
 
 /// Serves a route for `Audience::Local`. As in SQ, a key may use it even if it is read-only.
 async fn serve_locally(
-    router: &Router,
-    peer: Peer,
-    parts: &Parts,
+    exchange: &Exchange<'_>,
     route: &Route,
     identity: &Identity,
     query: Result<Query<'_>, ApiError>,
 ) -> Outcome {
+    let &Exchange { router: Router { monitor, .. }, app, peer, parts } = exchange;
     // Only `Forward` enforces scopes, and these handlers do not use it for their caller.
     if matches!(identity, Identity::Tenant(caller) if caller.shard.scoped_key().is_some()) {
         return Err(ForwardError::OutOfScope.into());
@@ -310,7 +319,7 @@ async fn serve_locally(
         return Err(ApiError::AdminKeyNeeded);
     }
     let Handler::Plain(run) = endpoint.handler else { return Err(ApiError::NotFound) };
-    let (Router { app, monitor, .. }, headers) = (router, &parts.headers);
+    let headers = &parts.headers;
     run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity: None }).await
 }
 
@@ -369,16 +378,15 @@ async fn identify_when_ready(
 
 /// Serves a request whose key has been checked.
 async fn serve(
-    router: &Router,
-    peer: Peer,
-    parts: &Parts,
+    exchange: &Exchange<'_>,
     mut body: Incoming,
     target: &Target<'_>,
     caller: Option<&Caller>,
     query: Result<Query<'_>, ApiError>,
 ) -> Outcome {
-    trace::end_admission();
-    let (Router { app, notes, monitor, sessions, .. }, route) = (router, target.route);
+    let &Exchange { router, app, peer, parts } = exchange;
+    app.context.trace.end_admission();
+    let (Router { notes, monitor, sessions, .. }, route) = (router, target.route);
     let endpoint = route.endpoint(&parts.method)?;
     let writes = endpoint.effect == Effect::Writes;
     if writes && caller.is_some_and(|caller| !caller.may_write) {
@@ -398,8 +406,7 @@ async fn serve(
         preconditions::reject(headers, !writes && method.is_safe())?;
     }
     let Peer { connection, address, .. } = peer;
-    let (sender, retry_key) = (&body.sender(), None);
-    let call = Call { app, connection, address, sender, method, headers, query: &query, retry_key };
+    let call = Call { app, connection, address, method, headers, query: &query, retry_key: None };
     // An uncounted caller is an administrator who acts for a tenant.
     if let Some(caller) = caller.filter(|caller| !caller.counted) {
         audit::act_for_tenant(&call, &caller.tenant, paths::verb(parts.uri.path()));
@@ -530,7 +537,7 @@ async fn tenant(
             let directory = app.directory().read();
             let key = auth::find_key(&directory, headers).ok_or(ApiError::Unauthorized)?;
             caller.shard.key = RequestKey::of(key);
-            trace::identify(id, Some(key), directory.epoch);
+            app.context.trace.identify(id, Some(key), directory.epoch);
             Ok(caller)
         }
         (Identity::Tenant(caller), Some(id)) if id != caller.tenant => Err(ApiError::OtherTenant),

@@ -143,15 +143,15 @@ async fn accept_until(
         return Err(RouterError::OpenTenant { addr });
     }
     let router = Arc::new(Router::new(Arc::new(shards), options)?);
-    let app = Arc::clone(&router.app);
+    let app = router.background.clone();
     let pauses = Pauses::watch().map_err(RouterError::Thread)?;
     let port = listener.local_addr().map_or(0, |addr| addr.port());
     let protocol = Arc::new(protocol(&app, port, Arc::clone(&pauses)));
     let limit = ConnectionLimit::new(app.options.max_connections, app.budget.read_buffers.clone());
     let mut drain = GracefulShutdown::new();
     let mut connections = JoinSet::new();
-    let counting = tokio::spawn(call_accounting::run(Arc::clone(&app)));
-    let confirming = tokio::spawn(confirmations::run(Arc::clone(&app)));
+    let counting = tokio::spawn(call_accounting::run(app.clone()));
+    let confirming = tokio::spawn(confirmations::run(app.clone()));
     let resources = [app.budget.essentials(), vec![limit.identified.clone()]].concat();
     let relieving = tokio::spawn(app.budget.stalls.clone().run(resources));
     let sending = Arc::new(tokio::sync::Mutex::new(()));
@@ -228,7 +228,7 @@ async fn accept_until(
 }
 
 async fn notify(router: Arc<Router>, sending: Arc<tokio::sync::Mutex<()>>) {
-    notifications::run(&router.app, &router.monitor, &sending).await;
+    notifications::run(&router.background, &router.monitor, &sending).await;
 }
 
 async fn all_ended(connections: &mut JoinSet<()>) {

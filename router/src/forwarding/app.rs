@@ -1,5 +1,6 @@
-//! The state that all requests of a router share.
+//! The handle through which a request or a background task uses the router.
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use ranch_proto::shards::{AnyShards, LeaderTable};
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards};
 use tokio::sync::watch;
 
-use crate::forwarding::accounting::budget::Budget;
+use crate::forwarding::accounting::budget::{Budget, Resources};
 use crate::forwarding::accounting::key_commands::KeyCommands;
 use crate::forwarding::accounting::pending_calls::PendingCalls;
 use crate::forwarding::auth::confirmations::Confirmations;
@@ -22,18 +23,27 @@ use crate::forwarding::forward::{Forward, ForwardError};
 use crate::forwarding::metadata::wait_for_directory::{
     DIRECTORY_TIMEOUT, catch_up, wait_for_directory,
 };
+use crate::forwarding::request::context::RequestContext;
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
 use crate::metrics::Metrics;
 use crate::options::Options;
 
-/// What all front ends of a router share.
+/// The router as one request sees it. A clone works for the same request, so a streamed response
+/// keeps its context.
 pub struct App {
+    shared: Arc<Shared>,
+    pub context: Arc<RequestContext>,
+    /// Sends requests to leaders.
+    pub forward: Forward<AnyShards>,
+    pub budget: Budget,
+}
+
+/// What all requests of a router share.
+pub struct Shared {
     /// Access to all replicas. Front ends send their requests through `forward`, which enforces
     /// scopes.
     pub(super) shards: Arc<AnyShards>,
-    /// Sends requests to leaders.
-    pub forward: Forward<AnyShards>,
     pub options: Options,
     pub cors: Cors,
     /// Present if OAuth is on.
@@ -43,33 +53,59 @@ pub struct App {
     pub key_commands: KeyCommands,
     /// Metrics of this router.
     pub metrics: Arc<Metrics>,
-    pub budget: Budget,
     /// The id of a running comparison that was polled without it, and the last reply's time.
     pub unnamed_comparison: Mutex<Option<(u64, Instant)>>,
     pub(super) confirmations: Confirmations,
     stopping: watch::Sender<bool>,
 }
 
+impl Deref for App {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl Clone for App {
+    fn clone(&self) -> Self {
+        self.with_context(Arc::clone(&self.context))
+    }
+}
+
 impl App {
+    /// A new router, with the context of its own work.
+    ///
     /// # Errors
     /// If an origin in the options is invalid.
     pub fn new(shards: Arc<AnyShards>, options: Options) -> Result<Self, OriginError> {
         let metrics = Arc::<Metrics>::default();
         let deadline = options.request_deadline;
-        Ok(Self {
-            forward: Forward::new(Arc::clone(&shards), deadline, Arc::clone(&metrics)),
+        let forward = Forward::new(Arc::clone(&shards), deadline, Arc::clone(&metrics));
+        let budget = Budget::new(Resources::new(&options));
+        let shared = Arc::new(Shared {
             metrics,
             cors: Cors::new(&options.cors_origins)?,
             issuer: Issuer::from_config(&options.oauth),
             pending_calls: PendingCalls::default(),
             key_commands: KeyCommands::default(),
-            budget: Budget::new(&options),
             unnamed_comparison: Mutex::default(),
             confirmations: Confirmations::default(),
             stopping: watch::Sender::new(false),
             shards,
             options,
-        })
+        });
+        Ok(Self { shared, context: Arc::default(), forward, budget })
+    }
+
+    /// The same router for another request.
+    pub fn with_context(&self, context: Arc<RequestContext>) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            forward: self.forward.with_context(Arc::clone(&context)),
+            budget: self.budget.with_context(Arc::clone(&context)),
+            context,
+        }
     }
 
     /// Ends all watches and long polls. Their clients continue at another router.

@@ -1,7 +1,6 @@
 //! Cuts contents into parts while they arrive, and groups the parts so that each group fits into
 //! one command. The memory does not depend on the length of the contents.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -51,7 +50,7 @@ pub fn take_group(bytes: &mut Bytes, is_end: bool) -> Vec<Bytes> {
 /// The groups of the contents in `pieces`, which have at most `length` bytes. `describe` converts
 /// each part, on a thread that may block. If `pieces` fails, all complete parts precede the error.
 pub fn groups<'a, T, E>(
-    app: &Arc<App>,
+    app: &App,
     owner: Owner,
     pieces: BoxStream<'a, Result<Bytes, E>>,
     length: u64,
@@ -62,8 +61,8 @@ where
     E: From<ForwardError> + Send + 'static,
 {
     let cutter = Cutter {
-        app: Arc::clone(app),
-        memory: app.budget.texts.empty(owner),
+        app: app.clone(),
+        memory: app.budget.empty_text(owner),
         pieces,
         length,
         received: 0,
@@ -78,7 +77,7 @@ where
 }
 
 struct Cutter<'a, E> {
-    app: Arc<App>,
+    app: App,
     memory: Share,
     pieces: BoxStream<'a, Result<Bytes, E>>,
     /// Maximum bytes of all pieces.

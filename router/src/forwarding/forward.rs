@@ -53,8 +53,7 @@ use ranch_proto::schema::{
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
-use crate::forwarding::accounting::call_token;
-use crate::http::sender::Sender;
+use crate::forwarding::request::context::RequestContext;
 use crate::metrics::Metrics;
 use applied::AppliedIndexes;
 use order::Arrivals;
@@ -118,12 +117,11 @@ impl From<&TenantRecord> for TenantLocation {
     }
 }
 
-/// Sends requests to groups through elections and failures.
+/// Sends requests to groups through elections and failures, for one client request or for the
+/// router itself.
 pub struct Forward<S> {
     shared: Arc<Shared<S>>,
-    /// The client whose changes this sends, and its number for this attempt. The router's own work
-    /// has no client, and is always wanted.
-    sender: Option<(Sender, u64)>,
+    context: Arc<RequestContext>,
 }
 
 /// What all requests of a router share.
@@ -152,11 +150,11 @@ impl<S: Shards> Forward<S> {
         let (ranking, applied) = (NodeRanking::default(), AppliedIndexes::default());
         let (turn, arrivals) = (AtomicUsize::new(0), Arrivals::new());
         let shared = Shared { shards, deadline, turn, ranking, applied, arrivals, metrics };
-        Self { shared: Arc::new(shared), sender: None }
+        Self { shared: Arc::new(shared), context: Arc::default() }
     }
 
-    pub(crate) fn for_sender(&self, sender: Sender, attempt_number: u64) -> Self {
-        Self { shared: Arc::clone(&self.shared), sender: Some((sender, attempt_number)) }
+    pub(super) fn with_context(&self, context: Arc<RequestContext>) -> Self {
+        Self { shared: Arc::clone(&self.shared), context }
     }
 
     /// Executes a tenant's command on its shard exactly once, however often it is sent.
@@ -170,7 +168,7 @@ impl<S: Shards> Forward<S> {
         mut command: Command,
     ) -> Result<CommandResult, ForwardError> {
         self.authorize(location, &mut command)?;
-        crate::forwarding::auth::access::note_write();
+        self.context.note_write();
         command.generation = Some(TenantGeneration { number: location.generation, purge: false });
         if command.ops.first().is_some_and(|op| op.uploaded.is_some()) {
             return Box::pin(self.adopt(location, command)).await;
@@ -240,16 +238,16 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Asks the leader to record the current call at once if its tenant has limits.
+    /// Asks the leader to record this request's call immediately if its tenant has limits.
     ///
     /// # Errors
     /// [`ForwardError::RateLimited`] and [`ForwardError::CallsExhausted`].
     pub async fn check_limits(&self, shard: GroupId, tenant: &str) -> Result<(), ForwardError> {
-        let Some(call) = call_token::take_if_limited() else { return Ok(()) };
+        let Some(call) = self.context.token.take_if_limited() else { return Ok(()) };
         match self.record_call(shard, tenant, call).await {
             Err(error) if error.is_over_limit() => return Err(error),
             // Without a leader, a stale read is still possible.
-            Err(_) => call_token::defer(),
+            Err(_) => self.context.token.defer(),
             Ok(()) => {}
         }
         Ok(())
@@ -257,7 +255,7 @@ impl<S: Shards> Forward<S> {
 
     /// Executes a command of the meta group.
     pub async fn meta(&self, command: MetaCommand) -> Result<MetaResult, ForwardError> {
-        crate::forwarding::auth::access::note_write();
+        self.context.note_write();
         let body = request::Body::Meta(Box::new(command));
         let meta = TenantLocation::of_group(GroupId::META);
         match self.send(meta, body, RequestKind::Write, self.deadline).await? {
@@ -363,7 +361,7 @@ impl<S: Shards> Forward<S> {
         limit: Duration,
     ) -> impl Future<Output = Result<reply::Body, ForwardError>> {
         let at_a_leader = group != GroupId::META && kind != RequestKind::StaleRead;
-        let call = if at_a_leader { call_token::take() } else { None };
+        let call = if at_a_leader { self.context.token.take() } else { None };
         self.send_with_retries(
             Request { record_call: call, generation, ..request(group, body) },
             kind,

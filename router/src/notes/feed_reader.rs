@@ -15,7 +15,6 @@ use tokio::time::Instant;
 
 use super::watcher::read_changes;
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::accounting::tenant_loads;
 use crate::forwarding::app::App;
 use crate::forwarding::auth::Caller;
 use crate::forwarding::forward::ForwardError;
@@ -43,21 +42,22 @@ const SLICE_WORK: u64 = 2_000_000;
 /// Adds the changes of a tenant to a window as they happen. Returns when they cannot be read any
 /// more. The reader serves all keys of the tenant, so the filters of the window apply the scopes.
 pub fn follow(
-    app: &Arc<App>,
+    app: &App,
     feeds: &Arc<ChangeFeeds>,
     caller: &Caller,
     texts: bool,
     window: Window,
 ) -> impl Future<Output = ()> + use<> {
-    let (app, feeds, mut caller) = (Arc::clone(app), Arc::clone(feeds), caller.clone());
+    // The reader outlives the request that starts it, and must not send that request's key.
+    let app = app.with_context(Arc::new(RequestContext::new(None)));
+    app.context.open_account(&app.metrics.tenants, &caller.tenant);
+    let mut caller = caller.clone();
     caller.shard.key = None;
-    let account = Some((app.metrics.tenants.clone(), caller.tenant.clone()));
-    let context = RequestContext { account, ..RequestContext::default() };
-    context.scope(Reader { app, feeds, caller, texts, window }.run())
+    Reader { app, feeds: Arc::clone(feeds), caller, texts, window }.run()
 }
 
 struct Reader {
-    app: Arc<App>,
+    app: App,
     feeds: Arc<ChangeFeeds>,
     caller: Caller,
     texts: bool,
@@ -133,7 +133,7 @@ impl Reader {
         let Some(mut delivery) = delivery else { return Ok(()) };
         let began = Instant::now();
         let mut is_complete = delivery.run(INLINE_WORK_MAX, false)?;
-        tenant_loads::charge(began.elapsed(), Duration::ZERO);
+        self.app.context.charge(began.elapsed(), Duration::ZERO);
         let mut page = (delivery, memory);
         while !is_complete {
             let slice = move || (page.0.run(SLICE_WORK, true), page);

@@ -161,7 +161,7 @@ impl Download {
         let version = Arc::new(FollowedVersion::new(source.clone(), phext, &scroll));
         // Its other fields would keep the buffer of the first part alive.
         drop(scroll);
-        let share = if let Some(share) = source.budget().texts.try_take(source.owner(), memory) {
+        let share = if let Some(share) = source.budget().try_text(source.owner(), memory) {
             share
         } else {
             first = None;

@@ -154,7 +154,7 @@ impl LinkPlanner {
     async fn first_plan(&self, revision: u64, into_folder: bool) -> Result<Plan, ApiError> {
         let rename = self.rename.clone();
         let names = Move::new(if into_folder { rename.into_folder() } else { rename });
-        let memory = self.source.budget().texts.empty(self.source.owner());
+        let memory = self.source.budget().empty_text(self.source.owner());
         let mut plan = Plan::new(revision, into_folder, names, memory);
         let pattern = self.rename.pattern().to_wire();
         let scan = ScanScrolls { phext: self.phext.clone(), pattern, ..ScanScrolls::default() };

@@ -4,8 +4,6 @@
 //! Pages are read one after the other. So a listing may include some of the writes made meanwhile
 //! and not others, but each scroll is consistent and the order is always right.
 
-use std::sync::Arc;
-
 use futures_util::{Stream, stream};
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
@@ -68,7 +66,7 @@ impl Pages {
     }
 
     /// All texts and files of a tenant that `scan` selects, for an administrator.
-    pub fn of_tenant(app: &Arc<App>, tenant: &TenantRecord, scan: ScanScrolls) -> Self {
+    pub fn of_tenant(app: &App, tenant: &TenantRecord, scan: ScanScrolls) -> Self {
         Source::of_tenant(app, tenant).with_files().pages(scan, None)
     }
 

@@ -36,7 +36,7 @@ pub async fn count(
     mut request: CountScrolls,
     limit: usize,
 ) -> Result<Counts, ForwardError> {
-    let share = source.budget().texts.empty(source.owner());
+    let share = source.budget().empty_text(source.owner());
     let mut found = Counts { list: Vec::new(), next: None, applied: None, share };
     let mut memory = 0;
     if limit == 0 {

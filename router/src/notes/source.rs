@@ -2,8 +2,6 @@
 //! requested at one revision, so the text is consistent. Its memory counts towards the tenant's
 //! share.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use ranch_platform::shares::Owner;
@@ -33,7 +31,7 @@ const ATTEMPTS: u32 = 8;
 /// Reads from a tenant's shard. It does not borrow from the request, so that responses can be
 /// streamed.
 pub struct Source {
-    app: Arc<App>,
+    app: App,
     tenant: String,
     shard: TenantLocation,
     stale: bool,
@@ -48,7 +46,7 @@ pub struct Source {
 impl Clone for Source {
     fn clone(&self) -> Self {
         let (tenant, series) = (self.tenant.clone(), self.series.clone());
-        Self { app: Arc::clone(&self.app), tenant, series, ..*self }
+        Self { app: self.app.clone(), tenant, series, ..*self }
     }
 }
 
@@ -56,7 +54,7 @@ impl Source {
     /// A reader for the tenant of `call`.
     pub fn new(call: &Call<'_>, caller: &Caller) -> Result<Self, ApiError> {
         Ok(Self {
-            app: Arc::clone(call.app),
+            app: call.app.clone(),
             tenant: caller.tenant.clone(),
             shard: caller.shard,
             stale: scrolls::is_stale(call.query)?,
@@ -67,10 +65,10 @@ impl Source {
     }
 
     /// A reader for an administrator.
-    pub fn of_tenant(app: &Arc<App>, tenant: &TenantRecord) -> Self {
+    pub fn of_tenant(app: &App, tenant: &TenantRecord) -> Self {
         let (id, shard) = (tenant.id.clone(), TenantLocation::from(tenant));
         Self {
-            app: Arc::clone(app),
+            app: app.clone(),
             tenant: id,
             shard,
             stale: false,
@@ -197,7 +195,7 @@ impl Source {
                 break;
             }
             let bytes = if known.parts == 0 { known.length } else { reading_bytes(known.length) };
-            let mut share = if let Some(share) = self.budget().texts.try_take(self.owner(), bytes) {
+            let mut share = if let Some(share) = self.budget().try_text(self.owner(), bytes) {
                 share
             } else {
                 // Drop the text while waiting for memory. The first part is read again afterwards.

@@ -11,7 +11,6 @@ mod ranges;
 pub(crate) mod writers;
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -23,14 +22,13 @@ use ranch_api::uploads::{self, UploadState};
 use ranch_platform::shares::{Owner, Share};
 use ranch_platform::window::Window;
 use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedContents};
-use ranch_proto::shards::AnyShards;
 use ranch_proto::sizes::PIECE_BYTES;
 
 use crate::forwarding::app::App;
 use crate::forwarding::auth::Caller;
 use crate::forwarding::cutting::{self, GROUP_BYTES_MAX};
 use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::{Forward, UploadId};
+use crate::forwarding::forward::UploadId;
 use crate::forwarding::request::call::Call;
 use crate::notes::Notes;
 use crate::notes::files::Download;
@@ -46,8 +44,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An upload that exists in its shard.
 pub struct Upload<'a> {
-    app: &'a Arc<App>,
-    forward: Forward<AnyShards>,
+    app: &'a App,
     id: UploadId,
     /// Number, length and kind of the upload, as all of its commands repeat them.
     command: AddParts,
@@ -125,11 +122,11 @@ impl<'a> Upload<'a> {
         state: schema::Upload,
         is_resumable: bool,
     ) -> Self {
-        let (app, forward) = (call.app, call.forward());
+        let app = call.app;
         let schema::Upload { number, length, received } = state;
         let command = AddParts { number, length, is_resumable, ..AddParts::default() };
-        let (digest, window) = notes.upload_digests.of(&id, number, forward.upload_window(&id));
-        Self { app, forward, id, command, received: Mutex::new(received), digest, window }
+        let (digest, window) = notes.upload_digests.of(&id, number, app.forward.upload_window(&id));
+        Self { app, id, command, received: Mutex::new(received), digest, window }
     }
 
     pub fn length(&self) -> u64 {
@@ -176,7 +173,8 @@ impl<'a> Upload<'a> {
                 tokio::time::sleep(KEEPALIVE_INTERVAL).await;
                 if self.command.is_resumable && is_active() {
                     // Ignore an error: the work notices if the upload has ended.
-                    let _ = Box::pin(self.forward.add_parts(&self.id, self.command.clone())).await;
+                    let _ =
+                        Box::pin(self.app.forward.add_parts(&self.id, self.command.clone())).await;
                 }
             }
         };
@@ -267,7 +265,7 @@ impl<'a> Upload<'a> {
     /// Deletes the upload, unless a write has adopted it. An error is ignored, because an upload
     /// also expires.
     pub async fn abandon(&self) {
-        let _ = self.forward.abandon(&self.id, self.command.number).await;
+        let _ = self.app.forward.abandon(&self.id, self.command.number).await;
     }
 
     /// Adds the parts that the upload lacks. Other requests may add the same bytes meanwhile.
@@ -276,7 +274,7 @@ impl<'a> Upload<'a> {
         while let Some(run) = left.pop() {
             let (offset, parts) = (run.range.start, run.parts.clone());
             let add = AddParts { offset, parts, ..self.command.clone() };
-            let result = self.forward.add_parts(&self.id, add).await?;
+            let result = self.app.forward.add_parts(&self.id, add).await?;
             let outcome = result.results.first().ok_or(ApiError::InvalidReply)?;
             let Some(state) = result.upload.filter(|it| it.number == self.command.number) else {
                 return Err(scrolls::check(outcome).err().unwrap_or(ApiError::UploadEnded));
@@ -301,7 +299,7 @@ impl<'a> Upload<'a> {
         if parts.iter().any(|part| part.bytes.is_empty()) {
             return Ok(());
         }
-        let memory = self.app.budget.texts.try_take(self.owner(), range.end - range.start);
+        let memory = self.app.budget.try_text(self.owner(), range.end - range.start);
         let pieces = parts.into_iter().map(|part| part.bytes).collect();
         self.add_to_digest(range.start, pieces, memory).await.map(drop)
     }

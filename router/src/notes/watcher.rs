@@ -33,7 +33,7 @@ const SMALL_PIECE_BYTES: usize = 1 << 10;
 
 /// Follows the changes of a tenant for one client.
 pub struct Watcher {
-    app: Arc<App>,
+    app: App,
     feeds: Arc<ChangeFeeds>,
     caller: Caller,
     position: Position,
@@ -83,7 +83,7 @@ impl Watcher {
         let epoch = call.app.directory().read().epoch;
         let filter = Filter::of_pattern(&list.phext, pattern, scope(call.app, caller)?);
         Ok(Self {
-            app: Arc::clone(call.app),
+            app: call.app.clone(),
             feeds: Arc::clone(&notes.feeds),
             caller: caller.clone(),
             wanted: Wanted::Matches(list.phext.clone()),

@@ -67,7 +67,6 @@ struct State {
     used: u64,
     held: FxHashMap<Owner, u64>,
     held_by_requests: FxHashMap<Holder, u64>,
-    current_request: fn() -> u64,
     waiting: FxHashMap<Owner, VecDeque<Waiter>>,
     next_ticket: u64,
     /// The ticket of the last [`Shortage`], and how many checks have found it before.
@@ -110,20 +109,11 @@ impl Shares {
             used: 0,
             held: FxHashMap::default(),
             held_by_requests: FxHashMap::default(),
-            current_request: || 0,
             waiting: FxHashMap::default(),
             next_ticket: 0,
             shortage: (0, 0),
             passed_over: FxHashSet::default(),
         })))
-    }
-
-    /// Counts the shares of one request together. `current` returns the number of the request that
-    /// takes a share, or 0 outside a request.
-    #[must_use]
-    pub fn with_requests(self, current: fn() -> u64) -> Self {
-        self.0.lock().current_request = current;
-        self
     }
 
     /// The amount that all owners hold.
@@ -138,13 +128,23 @@ impl Shares {
 
     /// An empty share, which can grow later.
     pub fn empty(&self, owner: Owner) -> Share {
-        Share { shares: self.clone(), holder: (owner, 0), amount: 0 }
+        self.empty_in(0, owner)
+    }
+
+    /// As [`Self::empty`]. Shares with the same `request` number, other than 0, count together.
+    pub fn empty_in(&self, request: u64, owner: Owner) -> Share {
+        Share { shares: self.clone(), holder: (owner, request), amount: 0 }
     }
 
     /// Takes a share if the owner may have it now.
     pub fn try_take(&self, owner: Owner, amount: u64) -> Option<Share> {
+        self.try_take_in(0, owner, amount)
+    }
+
+    /// As [`Self::try_take`], for a request as in [`Self::empty_in`].
+    pub fn try_take_in(&self, request: u64, owner: Owner, amount: u64) -> Option<Share> {
         let mut state = self.0.lock();
-        let growth = state.growth((owner, 0), 0, amount, amount);
+        let growth = state.growth((owner, request), 0, amount, amount);
         let is_granted = state.try_grant(growth);
         is_granted.then(|| Share { shares: self.clone(), holder: growth.holder, amount: growth.to })
     }
@@ -200,7 +200,6 @@ impl Share {
         let granted = {
             let mut state = self.shares.0.lock();
             let growth = state.growth(self.holder, self.amount, amount, goal);
-            self.holder = growth.holder;
             if growth.to <= growth.from {
                 return;
             }
@@ -265,7 +264,6 @@ impl State {
     }
 
     fn growth(&self, holder: Holder, from: u64, to: u64, goal: u64) -> Growth {
-        let holder = if from == 0 { (holder.0, (self.current_request)()) } else { holder };
         let largest = self.rule.largest();
         let growth = Growth { holder, from, to: to.min(largest), goal };
         // A goal is only an estimate, so the request's other shares lower it.
@@ -399,9 +397,10 @@ mod tests {
 
     #[test]
     fn a_request_never_waits_for_its_own_shares() {
-        let shares = Shares::new(100, 0, 2).with_requests(|| 1);
+        let shares = Shares::new(100, 0, 2);
         for first in 1..=75 {
-            let (_first, mut second) = (shares.try_take(LOUD, first), shares.empty(LOUD));
+            let (_first, mut second) =
+                (shares.try_take_in(1, LOUD, first), shares.empty_in(1, LOUD));
             assert_eq!(second.excess(76 - first), Some((76, 75)));
             assert_eq!(second.excess(75 - first), None);
             assert!(second.grow(75 - first, 100).now_or_never().is_some());

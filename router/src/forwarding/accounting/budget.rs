@@ -8,6 +8,8 @@
 //! Memory is reserved before it is allocated, and large input is parsed on other threads.
 
 use std::num::NonZero;
+use std::ops::Deref;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_platform::host;
@@ -15,10 +17,8 @@ use ranch_platform::shares::{Owner, Share, Shares};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::forwarding::accounting::tenant_loads;
 use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::context::{self, RequestContext};
-use crate::forwarding::request::trace;
+use crate::forwarding::request::context::RequestContext;
 use crate::http::SMALL_BYTES;
 use crate::http::stalls::Stalls;
 use crate::options::Options;
@@ -32,15 +32,21 @@ const FILES_MAX: u64 = 12;
 /// Memory of the router for each thread that computes, in bytes.
 const THREAD_MEMORY_BYTES: u64 = 64 << 20;
 
+/// Takes resources for one request, and charges its tenant for the time.
+pub struct Budget {
+    resources: Arc<Resources>,
+    context: Arc<RequestContext>,
+}
+
 /// The resources that all requests share.
 #[derive(Debug)]
-pub struct Budget {
+pub struct Resources {
     /// Memory for the state of running requests, including watches and HTTP/2 streams.
     pub requests: Shares,
     /// Memory for the read buffers of connections that have received a large burst.
     pub read_buffers: Shares,
     /// Memory for request bodies, their parsed form, and assembled texts.
-    pub texts: Shares,
+    texts: Shares,
     /// Use of `texts` up to which transfers may widen their windows, in bytes.
     spare_bytes: u64,
     /// Memory for the recent changes that watchers share.
@@ -64,25 +70,24 @@ pub struct Budget {
 #[error("the tenant's share of this router did not become free in time")]
 pub struct BudgetExhausted;
 
-impl Budget {
+impl Resources {
     /// Divides nine tenths of the router's memory. The rest is for the program, its connections
     /// and the allocator.
     pub fn new(options: &Options) -> Self {
         let sixteenths = |count: u64| options.memory_bytes / 16 * count;
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get) as u64;
         let processors = processors.min(options.memory_bytes / THREAD_MEMORY_BYTES);
-        let request = || context::with(RequestContext::number).unwrap_or(0);
         Self {
             requests: Shares::new(sixteenths(2), REQUESTS_RESERVE_BYTES, 7),
             read_buffers: Shares::new(sixteenths(3) / 2, 0, 7),
             changes: Shares::new(sixteenths(1) / 2, 0, 3),
             // A tenant may take two thirds. With 512 MiB, the remaining third has room for the
             // largest scroll.
-            texts: Shares::new(sixteenths(7), 0, 2).with_requests(request),
+            texts: Shares::new(sixteenths(7), 0, 2),
             spare_bytes: sixteenths(7) / 4,
             compression: Shares::new(sixteenths(1) / 2, 0, 3),
             files: Shares::new(FILES_MAX, 0, 2),
-            pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3).with_requests(request),
+            pages: Shares::new(sixteenths(3), PAGE_MEMORY_BYTES, 3),
             threads: Shares::new(processors.max(2), 1, 7),
             stalls: Stalls::default(),
             memory_mb: options.memory_bytes >> 20,
@@ -94,10 +99,38 @@ impl Budget {
     pub fn essentials(&self) -> Vec<Shares> {
         [&self.requests, &self.texts, &self.files, &self.pages].map(Shares::clone).into()
     }
+}
+
+impl Deref for Budget {
+    type Target = Resources;
+
+    fn deref(&self) -> &Resources {
+        &self.resources
+    }
+}
+
+impl Budget {
+    pub fn new(resources: Resources) -> Self {
+        Self { resources: Arc::new(resources), context: Arc::default() }
+    }
+
+    pub(in crate::forwarding) fn with_context(&self, context: Arc<RequestContext>) -> Self {
+        Self { resources: Arc::clone(&self.resources), context }
+    }
+
+    /// An empty share of the memory for texts, which can [grow](Self::grow).
+    pub fn empty_text(&self, owner: Owner) -> Share {
+        self.texts.empty_in(self.context.number, owner)
+    }
+
+    /// As [`Budget::text`], but returns `None` instead of waiting.
+    pub fn try_text(&self, owner: Owner, bytes: u64) -> Option<Share> {
+        self.texts.try_take_in(self.context.number, owner, bytes)
+    }
 
     /// Takes memory for a text.
     pub async fn text(&self, owner: Owner, bytes: u64) -> Result<Share, ForwardError> {
-        let mut share = self.texts.empty(owner);
+        let mut share = self.empty_text(owner);
         self.grow(&mut share, bytes, bytes).await?;
         Ok(share)
     }
@@ -106,19 +139,20 @@ impl Budget {
     /// for texts is free. So wide windows never use up the memory, even if their clients stall.
     pub fn spare(&self, owner: Owner, bytes: usize) -> impl Fn() -> Option<Share> + use<> {
         let (texts, limit, bytes) = (self.texts.clone(), self.spare_bytes, bytes as u64);
-        move || (texts.used() + bytes <= limit).then(|| texts.try_take(owner, bytes))?
+        let request = self.context.number;
+        move || (texts.used() + bytes <= limit).then(|| texts.try_take_in(request, owner, bytes))?
     }
 
     /// Takes memory for the pages of a response.
     pub async fn pages(&self, owner: Owner, bytes: u64) -> Result<Share, ForwardError> {
-        let mut share = self.pages.empty(owner);
+        let mut share = self.pages.empty_in(self.context.number, owner);
         self.grow(&mut share, bytes, bytes).await?;
         Ok(share)
     }
 
     /// As [`Budget::pages`], but returns `None` instead of waiting.
     pub fn try_pages(&self, owner: Owner, bytes: u64) -> Option<Share> {
-        self.pages.try_take(owner, bytes)
+        self.pages.try_take_in(self.context.number, owner, bytes)
     }
 
     /// Takes further memory for the state of a request, or rejects the request.
@@ -185,7 +219,7 @@ impl Budget {
             self.in_time(waiting.join_next()).await?.and_then(Result::ok).ok_or(BudgetExhausted)?
         };
         let result = running.await;
-        tenant_loads::charge(began.elapsed(), Duration::ZERO);
+        self.context.charge(began.elapsed(), Duration::ZERO);
         result.map_err(|error| match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
             // The runtime is shutting down.
@@ -194,9 +228,9 @@ impl Budget {
     }
 
     async fn in_time<T>(&self, waiting: impl Future<Output = T>) -> Result<T, BudgetExhausted> {
-        let (began, _wait) = (Instant::now(), trace::Wait::for_admission());
+        let (began, _wait) = (Instant::now(), self.context.trace.wait_for_admission());
         let result = tokio::time::timeout(self.wait_max, waiting).await;
-        tenant_loads::charge(Duration::ZERO, began.elapsed());
+        self.context.charge(Duration::ZERO, began.elapsed());
         result.map_err(|_| BudgetExhausted)
     }
 }
@@ -213,7 +247,8 @@ mod tests {
     /// window need a thread to finish.
     #[tokio::test]
     async fn work_that_is_not_polled_keeps_no_thread() {
-        let budget = Budget { threads: Shares::new(1, 0, 1), ..Budget::new(&Options::default()) };
+        let threads = Shares::new(1, 0, 1);
+        let budget = Budget::new(Resources { threads, ..Resources::new(&Options::default()) });
         let owner = Owner::tenant("will");
         let busy = budget.threads.take(owner, 1).await;
         let mut paused = pin!(budget.on_thread(owner, || "paused"));

@@ -5,17 +5,15 @@
 //! tenant with limits, such a call is sent to the leader at once. For other tenants, it joins the
 //! [pending calls](crate::forwarding::accounting::pending_calls), which are sent once a second.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::schema::{CallMethod, RecordCall};
 
-use crate::forwarding::accounting::call_token::{CallToken, State};
+use crate::forwarding::accounting::call_token::State;
 use crate::forwarding::app::App;
 use crate::forwarding::auth::Caller;
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::context;
 use crate::http::response::Response;
 
 /// Interval at which pending calls are sent.
@@ -29,13 +27,10 @@ pub async fn counted(
     served: impl Future<Output = Result<Response, ApiError>>,
 ) -> Result<Response, ApiError> {
     let state = if caller.counted { State::Pending } else { State::Recorded };
-    context::with(|context| {
-        context.token = Some(CallToken { method, limited: caller.limited, state });
-        context.account = Some((app.metrics.tenants.clone(), caller.tenant.clone()));
-    });
+    app.context.token.begin_call(method, caller.limited, state);
+    app.context.open_account(&app.metrics.tenants, &caller.tenant);
     let outcome = served.await;
-    let token = context::with(|context| context.token.take()).flatten();
-    match token.map_or(state, |token| token.state) {
+    match app.context.token.end_call().unwrap_or(state) {
         State::Recorded => {}
         State::Pending if caller.limited => Box::pin(record_now(app, caller, method)).await?,
         State::Pending | State::Deferred => {
@@ -64,7 +59,7 @@ async fn record_now(app: &App, caller: &Caller, method: CallMethod) -> Result<()
 }
 
 /// Sends pending calls periodically, until it is dropped.
-pub async fn run(app: Arc<App>) {
+pub async fn run(app: App) {
     let mut tick = tokio::time::interval(SEND_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

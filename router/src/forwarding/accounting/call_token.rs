@@ -1,18 +1,20 @@
 //! The token with which each call of a tenant is counted once, by the leader of the tenant's shard.
 //!
 //! The first message that a call sends to the leader carries the token, so that no message is sent
-//! only for counting. The token waits in the request's [context], so that no endpoint can forget
-//! it.
+//! only for counting. The token waits in the request's context, so that no endpoint can forget it.
 
+use parking_lot::Mutex;
 use ranch_proto::schema::{CallMethod, RecordCall};
 
-use crate::forwarding::request::context;
+/// Empty unless a tenant's call runs.
+#[derive(Default)]
+pub struct CallToken(Mutex<Option<RunningCall>>);
 
-pub struct CallToken {
-    pub method: CallMethod,
+struct RunningCall {
+    method: CallMethod,
     /// Whether the tenant has limits.
-    pub limited: bool,
-    pub state: State,
+    limited: bool,
+    state: State,
 }
 
 /// Whether a call has been counted.
@@ -26,27 +28,40 @@ pub enum State {
     Recorded,
 }
 
-/// Takes the token of the current call, for the message that is about to be sent to its leader.
-/// `None` if the token is taken, or if the call is not counted.
-pub fn take() -> Option<RecordCall> {
-    with(|token| {
-        (token.state == State::Pending).then(|| {
-            token.state = State::Recorded;
-            RecordCall { method: token.method.into(), ..RecordCall::default() }
+impl CallToken {
+    pub fn begin_call(&self, method: CallMethod, limited: bool, state: State) {
+        *self.0.lock() = Some(RunningCall { method, limited, state });
+    }
+
+    /// Returns the call's last state.
+    pub fn end_call(&self) -> Option<State> {
+        self.0.lock().take().map(|call| call.state)
+    }
+
+    /// Takes the token for the message that is about to be sent to the leader. `None` if the token
+    /// is taken, or if the call is not counted.
+    pub fn take(&self) -> Option<RecordCall> {
+        self.0.lock().as_mut()?.take_token()
+    }
+
+    /// Takes the token of a call that a leader must admit before another replica serves it.
+    pub fn take_if_limited(&self) -> Option<RecordCall> {
+        self.0.lock().as_mut().filter(|call| call.limited)?.take_token()
+    }
+
+    /// Gives back a token that no leader has received. The call goes on and is counted later.
+    pub fn defer(&self) {
+        if let Some(call) = &mut *self.0.lock() {
+            call.state = State::Deferred;
+        }
+    }
+}
+
+impl RunningCall {
+    fn take_token(&mut self) -> Option<RecordCall> {
+        (self.state == State::Pending).then(|| {
+            self.state = State::Recorded;
+            RecordCall { method: self.method.into(), ..RecordCall::default() }
         })
-    })?
-}
-
-/// Takes the token of a call that a leader must admit before another replica serves it.
-pub fn take_if_limited() -> Option<RecordCall> {
-    if with(|token| token.limited)? { take() } else { None }
-}
-
-/// Gives back a token that no leader has received. The call goes on and is counted later.
-pub fn defer() {
-    with(|token| token.state = State::Deferred);
-}
-
-fn with<T>(change: impl FnOnce(&mut CallToken) -> T) -> Option<T> {
-    context::with(|context| context.token.as_mut().map(change))?
+    }
 }

@@ -1,8 +1,6 @@
-//! Charges tenants for their work and waiting time in this router, and collects these counters from
-//! all nodes and from this router.
+//! Collects the counters of tenants' work and waiting time from all nodes and from this router.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_placement::tenant_loads_of;
@@ -10,12 +8,6 @@ use ranch_proto::schema::TenantLoads;
 use ranch_proto::{NodeId, Shards};
 
 use crate::forwarding::app::App;
-use crate::forwarding::request::context;
-
-/// Charges the tenant of the current request. Administrators and background tasks have none.
-pub fn charge(work: Duration, waited: Duration) {
-    context::with(|it| it.account.as_ref().map(|(load, tenant)| load.record(tenant, work, waited)));
-}
 
 /// The counters of all processes at one moment, without those of purged tenants.
 #[derive(Debug, Default)]

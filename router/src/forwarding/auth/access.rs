@@ -3,12 +3,8 @@
 //! All endpoints run inside [`Access::enforce`], so none checks a key again by itself. A short
 //! request costs one timer. Longer requests and streamed responses check their key whenever the
 //! directory changes, and when it is due to expire.
-//!
-//! A request sends its commands from its own task, so that its guard knows whether it may have
-//! written.
 
 use std::mem::{Discriminant, discriminant};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
@@ -20,7 +16,6 @@ use crate::forwarding::app::App;
 use crate::forwarding::auth::{self, Caller, Identity, confirmations};
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, RequestKey};
-use crate::forwarding::request::context;
 use crate::http::date;
 use crate::http::response::{self, BodyError, EVENTS, Response, TEXT};
 
@@ -34,14 +29,9 @@ const OUTDATED_TIMEOUT: Duration = Duration::from_millis(400);
 /// Maximum time between two checks of a key that expires, because the clock may be set meanwhile.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Records that the current request, if there is one, may have changed something.
-pub fn note_write() {
-    context::with(|context| context.has_written = true);
-}
-
 /// The access with which a request began.
 pub struct Access<'a> {
-    pub app: &'a Arc<App>,
+    pub app: &'a App,
     pub headers: &'a HeaderMap,
     /// The kind of the request's key. A request can carry two keys, and must not continue with only
     /// the weaker one.
@@ -58,7 +48,7 @@ impl Access<'_> {
         let lost = async {
             tokio::time::sleep(FIRST_CHECK_DELAY).await;
             let error = Box::pin(self.lost()).await;
-            if context::with(|context| context.has_written) == Some(false) {
+            if !self.app.context.has_written() {
                 return Err(error);
             }
             tokio::time::sleep(OUTCOME_TIMEOUT).await;
@@ -85,7 +75,7 @@ impl Access<'_> {
         // An event stream may end at any point. Any other body must fail, so that it does not look
         // complete.
         let may_end = response.headers().get(CONTENT_TYPE).is_some_and(|found| *found == EVENTS);
-        let (app, headers) = (Arc::clone(self.app), auth::credentials(self.headers));
+        let (app, headers) = (self.app.clone(), auth::credentials(self.headers));
         let (kind, caller) = (self.kind, self.caller.cloned());
         response.body_mut().cutoff = Some(Box::pin(async move {
             let access = Access { app: &app, headers: &headers, kind, caller: caller.as_ref() };

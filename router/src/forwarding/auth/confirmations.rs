@@ -3,7 +3,6 @@
 //! Callers need no valid key. So one task asks the meta group for all of them, at a limited rate,
 //! and a caller that leaves does not interrupt it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ranch_proto::GroupId;
@@ -42,7 +41,7 @@ pub async fn confirm(app: &App) -> Result<(), ForwardError> {
 }
 
 /// Runs a round whenever somebody waits for one.
-pub async fn run(app: Arc<App>) {
+pub async fn run(app: App) {
     let Confirmations { wanted, rounds } = &app.confirmations;
     loop {
         wanted.notified().await;

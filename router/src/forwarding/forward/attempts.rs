@@ -14,8 +14,6 @@ use super::retry_policy::{RetryPolicy, Target};
 use super::{
     Forward, ForwardError, RECOVERY_TIME, RequestKind, body_of, jittered, order, slow_attempts,
 };
-use crate::forwarding::accounting::tenant_loads;
-use crate::forwarding::request::trace;
 use crate::http::sender::Patience;
 
 /// Additional time for an attempt with a large command, if its shard has a distant replica. A slow
@@ -56,19 +54,20 @@ impl<S: Shards> Forward<S> {
         retries: &mut Retries,
     ) -> Result<Option<reply::Body>, ForwardError> {
         let group = GroupId(request.group);
-        trace::label(request);
+        self.context.trace.label(request);
         self.add_order(request, None);
         let bulk_bytes = slow_attempts::bulk_bytes(request);
         let is_slow = bulk_bytes.is_some() && is_distant(self.farthest_replica(group));
         let work = work_time(request) + if is_slow { DISTANT_BULK_TIME } else { Duration::ZERO };
         let is_watch = matches!(&request.body, Some(request::Body::Read(read)) if read.is_watch());
-        let _wait = (!is_watch).then(trace::Wait::for_node);
+        let _wait = (!is_watch).then(|| self.context.trace.wait_for_node());
         let verdict = loop {
             let now = Instant::now();
             if now >= retries.deadline() {
                 break retries.policy.timeout_error();
             }
-            if let Some((sender, _)) = self.sender.as_ref().filter(|_| changes_something(request))
+            if let Some((sender, _)) =
+                self.context.sender.as_ref().filter(|_| changes_something(request))
                 && sender.patience() != Patience::Waits
             {
                 if Box::pin(sender.probed()).await == Patience::Waits {
@@ -82,7 +81,7 @@ impl<S: Shards> Forward<S> {
             let node = target.map(|target| target.node);
             let round_trip = node.and_then(|node| self.shards.round_trip_max(node));
             let until = retries.begin_attempt(request, now, round_trip.unwrap_or_default(), work);
-            trace::begin_attempt(node);
+            self.context.trace.begin_attempt(node);
             let outcome = match node {
                 Some(node) => self
                     .attempt(node, request, bulk_bytes, retries.kind(), until, retries.deadline())
@@ -108,7 +107,7 @@ impl<S: Shards> Forward<S> {
                 Step::Renew => {}
                 Step::Retry { cause, pause } => {
                     self.metrics.retry(&cause);
-                    trace::note_retry(&cause);
+                    self.context.trace.note_retry(&cause);
                     if Box::pin(self.pause(request, retries, &cause, pause)).await {
                         return Ok(None);
                     }
@@ -138,7 +137,7 @@ impl<S: Shards> Forward<S> {
             ShardError::Moving { .. } if retries.may_follow_tenant() => {
                 return self.wait_for_move(request, pause).await;
             }
-            ShardError::Overloaded { .. } => tenant_loads::charge(Duration::ZERO, pause),
+            ShardError::Overloaded { .. } => self.context.charge(Duration::ZERO, pause),
             _ => {}
         }
         tokio::time::sleep(pause).await;

@@ -12,7 +12,6 @@ use ranch_proto::schema::{
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, body_of, invalid_reply};
-use crate::forwarding::request::trace;
 
 /// Maximum time in which one replica opens an export or sends a piece.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -63,7 +62,7 @@ impl<S: Shards> Forward<S> {
         let body = Some(request::Body::Export(asked));
         let deadline_ms = ATTEMPT_TIMEOUT.as_millis() as u32;
         let mut request = Request { group: shard.0, body, deadline_ms, ..Request::default() };
-        trace::label(&mut request);
+        self.context.trace.label(&mut request);
         let reply = self.shards.call(node, request, Instant::now() + ATTEMPT_TIMEOUT).await;
         match body_of(reply)? {
             reply::Body::Export(reply) => Ok(reply),

@@ -12,7 +12,6 @@ use ranch_proto::schema::{ReadReply, ReadRequest, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply};
-use crate::forwarding::request::trace;
 
 /// Maximum round trip of a local network.
 const LOCAL_MAX: Duration = Duration::from_millis(1);
@@ -75,7 +74,7 @@ impl<S: Shards> Forward<S> {
     ) -> Result<ReadReply, ForwardError> {
         let (body, deadline_ms) = (request::Body::Read(read), TIMEOUT.as_millis() as u32);
         let mut request = Request { generation, deadline_ms, ..super::request(shard, body) };
-        trace::label(&mut request);
+        self.context.trace.label(&mut request);
         self.follow_tenant(&mut request);
         let shard = GroupId(request.group);
         // A remote leader is asked in the usual way, whose retries also suit a slow link.

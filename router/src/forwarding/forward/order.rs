@@ -68,7 +68,8 @@ impl<S: Shards> Forward<S> {
 
     /// Whether the client's attempt is later than the one that has stopped its command.
     pub(super) fn follows(&self, Overtaken { by, ago_ms }: Overtaken) -> bool {
-        let (Some((sender, _)), Some(own), Some(by)) = (&self.sender, self.own_attempt(), by)
+        let (Some((sender, _)), Some(own), Some(by)) =
+            (&self.context.sender, self.own_attempt(), by)
         else {
             return false;
         };
@@ -77,7 +78,7 @@ impl<S: Shards> Forward<S> {
     }
 
     fn own_attempt(&self) -> Option<Attempt> {
-        let (sender, number) = self.sender.as_ref()?;
+        let (sender, number) = self.context.sender.as_ref()?;
         let (router, arrived_us) = (self.arrivals.router, clock_us(sender.arrived));
         Some(Attempt { router, arrived_us, number: *number })
     }

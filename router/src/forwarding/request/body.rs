@@ -96,8 +96,8 @@ pub async fn read(
     body: Incoming,
     BodyLimit { bytes: limit, memory }: BodyLimit,
 ) -> Result<Received, ApiError> {
-    let (app, announced) = (&**call.app, body.size_hint());
-    let mut share = app.budget.texts.empty(caller.map_or(Owner::Admin, Caller::owner));
+    let (app, announced) = (call.app, body.size_hint());
+    let mut share = app.budget.empty_text(caller.map_or(Owner::Admin, Caller::owner));
     if announced.lower() > limit {
         return Err(ApiError::BodyTooLarge { limit });
     }

@@ -1,7 +1,6 @@
 //! A request as an endpoint receives it.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, Method};
 use ranch_proto::retry_key::RetryKey;
@@ -11,7 +10,6 @@ use crate::forwarding::app::App;
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::Forward;
 use crate::forwarding::request::params::Query;
-use crate::http::sender::Sender;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const ATTEMPT: HeaderName = HeaderName::from_static("x-ranch-attempt");
@@ -21,10 +19,9 @@ const IDEMPOTENCY_KEY_MAX: usize = 255;
 /// A request as an endpoint receives it, without its body.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
-    pub app: &'a Arc<App>,
+    pub app: &'a App,
     pub connection: u64,
     pub address: Option<IpAddr>,
-    pub sender: &'a Sender,
     pub method: &'a Method,
     pub headers: &'a HeaderMap,
     pub query: &'a Query<'a>,
@@ -34,13 +31,8 @@ pub(crate) struct Call<'a> {
 
 impl<'a> Call<'a> {
     /// Sends this request's changes, unless its client may have given up on them.
-    pub fn forward(&self) -> Forward<AnyShards> {
-        self.app.forward.for_sender(self.sender.clone(), self.attempt_number().unwrap_or(0))
-    }
-
-    /// The header `X-Ranch-Attempt`, or 0 without it. `None` if it is malformed.
-    fn attempt_number(&self) -> Option<u64> {
-        self.headers.get(ATTEMPT).map_or(Some(0), |it| it.to_str().ok()?.parse().ok())
+    pub fn forward(&self) -> &'a Forward<AnyShards> {
+        &self.app.forward
     }
 
     /// The header `Idempotency-Key`.
@@ -50,9 +42,14 @@ impl<'a> Call<'a> {
             let (field, expected) = ("Idempotency-Key", "1 to 255 characters");
             return Err(ApiError::BadParameter { field, expected });
         }
-        if key.is_some() && self.attempt_number().is_none() {
+        if key.is_some() && attempt_number(self.headers).is_none() {
             return Err(ApiError::BadParameter { field: "X-Ranch-Attempt", expected: "a number" });
         }
         Ok(key)
     }
+}
+
+/// The header `X-Ranch-Attempt`, or 0 without it. `None` if it is malformed.
+pub fn attempt_number(headers: &HeaderMap) -> Option<u64> {
+    headers.get(ATTEMPT).map_or(Some(0), |it| it.to_str().ok()?.parse().ok())
 }

@@ -1,27 +1,32 @@
 //! Follows an HTTP request: passes its id to the nodes, and logs where it waited if it was slow or
-//! failed. The functions do nothing outside a request, as in a background task.
+//! failed.
 
-use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use parking_lot::Mutex;
 use ranch_proto::schema::{KeyRecord, Request};
 use ranch_proto::timeline::{Phase, Timeline};
 use ranch_proto::{NodeId, ShardError};
 use tracing::{Instrument as _, Level, Span, field};
 
 use crate::forwarding::error::ApiError;
-use crate::forwarding::request::context::{self, RequestContext};
+use crate::forwarding::request::context::RequestContext;
 use crate::http::response::{EVENTS, Pieces, Response};
 
 /// Wait for the cluster from which a request is logged.
 const SLOW: Duration = Duration::from_secs(1);
 
+/// Records only while [`follow`] runs a request or a page of its response.
+#[derive(Default)]
+pub struct Trace(Mutex<Option<Record>>);
+
 /// Writes its line when it is dropped, so a request whose client has left has one too.
-pub struct RequestTrace {
+struct Record {
     id: Bytes,
     tenant: String,
     key_id: Bytes,
@@ -47,126 +52,143 @@ pub struct RequestTrace {
     has_failed: bool,
 }
 
-/// Runs a request in a new [context], beginning with its admission. Also returns the id of its key,
-/// which is empty if there is no valid key, and whether it was a long poll.
+/// Traces a request, beginning with its admission. Also returns the id of its key, which is empty
+/// if there is no valid key, and whether it was a long poll.
 pub async fn follow(
+    context: &Arc<RequestContext>,
     id: Bytes,
     started: Instant,
     served: impl Future<Output = Result<Response, ApiError>>,
 ) -> (Result<Response, ApiError>, (Bytes, bool)) {
     let span = if tracing::enabled!(Level::DEBUG) { span_of(&id) } else { Span::none() };
-    let trace = RequestTrace::new(id, span.clone(), started);
-    let mut scoped = pin!(trace.into_context().scope(served));
-    let mut outcome = if span.is_disabled() {
-        scoped.as_mut().await
-    } else {
-        scoped.as_mut().instrument(span).await
-    };
-    let summary = scoped.take_value().and_then(|mut context| {
-        let context = context.get_mut();
+    let _recording = context.trace.begin(Record::new(id, span.clone(), started));
+    let mut outcome = if span.is_disabled() { served.await } else { served.instrument(span).await };
+    let summary = context.trace.with(|record| {
         if let Ok(response) = &mut outcome
             && response.body().whole().is_none()
         {
             let is_logged = response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS);
-            let (number, trace) = (context.number(), context.trace.as_ref()?);
-            response.body_mut().wrap_pieces(|pages| follow_pages(trace, number, pages, is_logged));
+            // A tenant is charged only until its response begins.
+            context.close_account();
+            let follow = |pages| follow_pages(Arc::clone(context), record, pages, is_logged);
+            response.body_mut().wrap_pieces(follow);
         }
-        let trace = context.trace.as_mut()?;
-        Some((trace.finish(outcome.as_ref().err()), trace.is_long_poll))
+        (record.finish(outcome.as_ref().err()), record.is_long_poll)
     });
     (outcome, summary.unwrap_or_default())
 }
 
 /// Gives each page its own timeline, so that length alone does not make a response slow.
-fn follow_pages(request: &RequestTrace, number: u64, pages: Pieces, is_logged: bool) -> Pieces {
+fn follow_pages(
+    context: Arc<RequestContext>,
+    request: &Record,
+    pages: Pieces,
+    is_logged: bool,
+) -> Pieces {
     let id = request.id.clone();
     let sender = (request.tenant.clone(), request.key_id.clone(), request.access.clone());
-    let followed = stream::unfold(pages, move |mut pages| {
-        let mut trace = RequestTrace::new(id.clone(), Span::none(), Instant::now());
-        (trace.tenant, trace.key_id, trace.access) = sender.clone();
-        trace.is_logged = is_logged;
-        trace.count(Phase::Admission, -1);
-        RequestContext { number, ..trace.into_context() }.scope(async move {
+    let followed = stream::unfold((context, pages), move |(context, mut pages)| {
+        let mut record = Record::new(id.clone(), Span::none(), Instant::now());
+        (record.tenant, record.key_id, record.access) = sender.clone();
+        record.is_logged = is_logged;
+        record.count(Phase::Admission, -1);
+        async move {
+            let recording = context.trace.begin(record);
             let page = pages.next().await;
             let has_failed = matches!(page, Some(Err(_)));
             let outcome = if has_failed { "the response was cut short" } else { "sent a page" };
-            with(|trace| (trace.outcome, trace.has_failed) = (outcome, has_failed));
-            page.map(|page| (page, pages))
-        })
+            context.trace.with(|it| (it.outcome, it.has_failed) = (outcome, has_failed));
+            drop(recording);
+            page.map(|page| (page, (context, pages)))
+        }
     });
     Box::pin(followed.fuse())
 }
 
-/// Records who has sent the request. `tenant` is empty for the cluster's own routes.
-pub fn identify(tenant: &str, key: Option<&KeyRecord>, epoch: u64) {
-    with(|trace| {
-        tenant.clone_into(&mut trace.tenant);
-        if let Some(key) = key {
-            trace.key_id = key.key_id.clone().into();
-        }
-        let acts_for = if key.is_some_and(|key| key.tenant == tenant) { "" } else { tenant };
-        let hash = key.map_or_default(|key| key.hash.clone());
-        trace.access = (hash, acts_for.to_owned(), epoch);
-        if !trace.span.is_disabled() {
-            trace.record_sender(&trace.span);
-        }
-    });
-}
+impl Trace {
+    /// Records who has sent the request. `tenant` is empty for the cluster's own routes.
+    pub fn identify(&self, tenant: &str, key: Option<&KeyRecord>, epoch: u64) {
+        self.with(|record| {
+            tenant.clone_into(&mut record.tenant);
+            if let Some(key) = key {
+                record.key_id = key.key_id.clone().into();
+            }
+            let acts_for = if key.is_some_and(|key| key.tenant == tenant) { "" } else { tenant };
+            let hash = key.map_or_default(|key| key.hash.clone());
+            record.access = (hash, acts_for.to_owned(), epoch);
+            if !record.span.is_disabled() {
+                record.record_sender(&record.span);
+            }
+        });
+    }
 
-/// Records that the client has asked to wait for an event, so that a late response is not slow.
-pub fn expect_wait(seconds: u64) {
-    with(|trace| trace.is_long_poll = seconds > 0);
-}
+    /// Records that the client has asked to wait for an event, so that a late response is not slow.
+    pub fn expect_wait(&self, seconds: u64) {
+        self.with(|record| record.is_long_poll = seconds > 0);
+    }
 
-/// Ends the admission with which the request began.
-pub fn end_admission() {
-    with(|trace| trace.count(Phase::Admission, -1));
-}
+    /// Ends the admission with which the request began.
+    pub fn end_admission(&self) {
+        self.with(|record| record.count(Phase::Admission, -1));
+    }
 
-/// Adds the request's id to a message for a node, and what the node needs to check its access.
-pub fn label(request: &mut Request) {
-    with(|trace| {
-        request.http_id = trace.id.clone();
-        (request.key_hash, request.acts_for, request.key_epoch) = trace.access.clone();
-    });
-}
+    /// Adds the request's id to a message for a node, and what the node needs to check its access.
+    pub fn label(&self, request: &mut Request) {
+        self.with(|record| {
+            request.http_id = record.id.clone();
+            (request.key_hash, request.acts_for, request.key_epoch) = record.access.clone();
+        });
+    }
 
-/// Records that an attempt begins; `node` is `None` if no replica is known.
-pub fn begin_attempt(node: Option<NodeId>) {
-    with(|trace| trace.node = node);
-}
+    /// Records that an attempt begins; `node` is `None` if no replica is known.
+    pub fn begin_attempt(&self, node: Option<NodeId>) {
+        self.with(|record| record.node = node);
+    }
 
-/// Records why an attempt must be repeated.
-pub fn note_retry(cause: &ShardError) {
-    with(|trace| (trace.retries, trace.last_error) = (trace.retries + 1, Some(cause.clone())));
+    /// Records why an attempt must be repeated.
+    pub fn note_retry(&self, cause: &ShardError) {
+        self.with(|it| (it.retries, it.last_error) = (it.retries + 1, Some(cause.clone())));
+    }
+
+    pub fn wait_for_admission(&self) -> Wait<'_> {
+        self.wait(Phase::Admission)
+    }
+
+    pub fn wait_for_node(&self) -> Wait<'_> {
+        self.wait(Phase::Forwarding)
+    }
+
+    fn wait(&self, phase: Phase) -> Wait<'_> {
+        self.with(|record| record.count(phase, 1));
+        Wait(self, phase)
+    }
+
+    fn begin(&self, record: Record) -> Recording<'_> {
+        *self.0.lock() = Some(record);
+        Recording(self)
+    }
+
+    fn with<T>(&self, change: impl FnOnce(&mut Record) -> T) -> Option<T> {
+        self.0.lock().as_mut().map(change)
+    }
 }
 
 /// Counts the time until it is dropped. Several parts of a request may wait concurrently.
-pub struct Wait(Phase);
+pub struct Wait<'a>(&'a Trace, Phase);
 
-impl Wait {
-    pub fn for_admission() -> Self {
-        Self::begin(Phase::Admission)
-    }
-
-    pub fn for_node() -> Self {
-        Self::begin(Phase::Forwarding)
-    }
-
-    fn begin(phase: Phase) -> Self {
-        with(|trace| trace.count(phase, 1));
-        Self(phase)
-    }
-}
-
-impl Drop for Wait {
+impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        with(|trace| trace.count(self.0, -1));
+        self.0.with(|record| record.count(self.1, -1));
     }
 }
 
-fn with<T>(change: impl FnOnce(&mut RequestTrace) -> T) -> Option<T> {
-    context::with(|context| context.trace.as_mut().map(change))?
+/// Ends a record when it is dropped, even if something still holds the request's context.
+struct Recording<'a>(&'a Trace);
+
+impl Drop for Recording<'_> {
+    fn drop(&mut self) {
+        *self.0.0.lock() = None;
+    }
 }
 
 fn span_of(id: &[u8]) -> Span {
@@ -174,7 +196,7 @@ fn span_of(id: &[u8]) -> Span {
     tracing::error_span!(parent: None, "request", id, tenant = field::Empty, key = field::Empty)
 }
 
-impl RequestTrace {
+impl Record {
     fn new(id: Bytes, span: Span, started: Instant) -> Self {
         Self {
             id,
@@ -193,10 +215,6 @@ impl RequestTrace {
             outcome: "the client stopped waiting",
             has_failed: false,
         }
-    }
-
-    fn into_context(self) -> RequestContext {
-        RequestContext { trace: Some(self), ..RequestContext::default() }
     }
 
     fn count(&mut self, phase: Phase, change: i32) {
@@ -226,7 +244,7 @@ impl RequestTrace {
     }
 }
 
-impl Drop for RequestTrace {
+impl Drop for Record {
     fn drop(&mut self) {
         self.timeline.enter(Phase::Other, Instant::now());
         let is_notable = self.has_failed || self.timeline.waited() >= SLOW;
@@ -255,16 +273,20 @@ mod tests {
 
     #[tokio::test]
     async fn streamed_pages_carry_the_ids_of_their_request() {
-        let pages: Pieces = Box::pin(stream::iter(0..2).map(|_| {
+        let context = Arc::<RequestContext>::default();
+        let held = Arc::clone(&context);
+        let pages: Pieces = Box::pin(stream::iter(0..2).map(move |_| {
             let mut request = Request::default();
-            label(&mut request);
+            held.trace.label(&mut request);
             Ok(Bytes::from([request.http_id, request.key_hash].concat()))
         }));
         let served = async {
-            identify("will", Some(&KeyRecord { hash: "key".into(), ..KeyRecord::default() }), 1);
+            let key = KeyRecord { hash: "key".into(), ..KeyRecord::default() };
+            context.trace.identify("will", Some(&key), 1);
             Ok(Response::new(pages.into()))
         };
-        let (response, _) = follow(Bytes::from_static(b"id "), Instant::now(), served).await;
+        let (response, _) =
+            follow(&context, Bytes::from_static(b"id "), Instant::now(), served).await;
         let Ok(pages) = response.unwrap().into_body().into_pieces() else { panic!("not streamed") };
         assert_eq!(pages.map(Result::unwrap).collect::<Vec<_>>().await, ["id key"; 2]);
     }

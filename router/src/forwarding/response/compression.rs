@@ -8,7 +8,6 @@
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
@@ -71,7 +70,7 @@ pub fn negotiate(peer: Peer, request: &Parts, response: &mut Response) -> bool {
 
 /// Compresses a response where that pays. It must have no credentials, and only one tenant's data.
 pub async fn apply(
-    app: &Arc<App>,
+    app: &App,
     owner: Owner,
     peer: Option<IpAddr>,
     request: &Parts,
@@ -109,7 +108,7 @@ pub async fn apply(
     let pieces = stream::iter([first, Ok(source.rest)]).chain(source.pieces).boxed();
     let pieces = if pays {
         mark(&mut head.headers, length);
-        compress_stream(Arc::clone(app), memory, pieces, *sizes.end())
+        compress_stream(app.clone(), memory, pieces, *sizes.end())
     } else {
         pieces
     };
@@ -144,7 +143,7 @@ async fn compress_whole(app: &App, owner: Owner, whole: Bytes) -> Option<Bytes> 
 }
 
 /// Compresses the first `bytes_max` bytes, and only frames the others.
-fn compress_stream(app: Arc<App>, memory: Share, pieces: Pieces, bytes_max: u64) -> Pieces {
+fn compress_stream(app: App, memory: Share, pieces: Pieces, bytes_max: u64) -> Pieces {
     let source = Source { pieces: pieces.fuse(), rest: Bytes::new() };
     let start = (app, memory, source, Encoder::default());
     Box::pin(stream::try_unfold(Some(start), move |state| async move {

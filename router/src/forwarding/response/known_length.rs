@@ -34,7 +34,7 @@ pub async fn add(response: Response, budget: &Budget, owner: Owner) -> Result<Re
         Err(body) => return Ok(Response::from_parts(parts, body)),
     };
     let mut spool = Spool::new(IN_MEMORY);
-    let (mut memory, mut file) = (budget.texts.empty(owner), None);
+    let (mut memory, mut file) = (budget.empty_text(owner), None);
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|error| {
             tracing::debug!(%error, "a response for an HTTP/1.0 client failed");
@@ -65,6 +65,7 @@ mod tests {
 
     use super::*;
     use crate::Options;
+    use crate::forwarding::accounting::budget::Resources;
 
     fn text(bytes: usize) -> Response {
         let pieces: Pieces = Box::pin(stream::iter([Ok(vec![b'x'; bytes].into())]));
@@ -73,8 +74,9 @@ mod tests {
 
     #[tokio::test]
     async fn temporary_files_are_limited_until_they_are_sent() {
-        let mut budget = Budget::new(&Options::default());
-        budget.files = Shares::new(1, 0, 1);
+        let mut resources = Resources::new(&Options::default());
+        resources.files = Shares::new(1, 0, 1);
+        let budget = Budget::new(resources);
         let unsent = add(text(IN_MEMORY + 1), &budget, Owner::Admin).await.unwrap();
         let refused = add(text(IN_MEMORY + 1), &budget, Owner::Admin).await.err();
         assert_eq!(refused, Some(ForwardError::Overloaded.into()));

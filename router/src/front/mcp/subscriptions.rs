@@ -6,7 +6,6 @@
 mod sessions;
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -77,7 +76,7 @@ impl Resource {
 
 /// Watches the resources of one client.
 struct Follower {
-    app: Arc<App>,
+    app: App,
     watcher: Watcher,
     resources: Vec<Resource>,
     /// The memory of the resources.
@@ -98,7 +97,7 @@ enum StreamEvent {
 impl Follower {
     fn new(call: &Call<'_>, caller: &Caller, notes: &Notes) -> Result<Self, ApiError> {
         Ok(Self {
-            app: Arc::clone(call.app),
+            app: call.app.clone(),
             watcher: Watcher::new(
                 call,
                 caller,

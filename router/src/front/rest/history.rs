@@ -53,7 +53,7 @@ pub async fn history(
         }
         let Some(last) = page.versions.last().filter(|_| page.more) else { break None };
         (before, left) = (last.revision, left - page.versions.len() as u64);
-        let reserve = || call.app.budget.texts.try_take(caller.owner(), 2 * LISTED_BYTES as u64);
+        let reserve = || call.app.budget.try_text(caller.owner(), 2 * LISTED_BYTES as u64);
         let has_room = left > 0 && out.size() < LISTED_BYTES;
         memory = memory.or_else(|| has_room.then(reserve)?);
         if !has_room || memory.is_none() {

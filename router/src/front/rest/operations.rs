@@ -12,7 +12,6 @@ use crate::describe::{Description, NUMBER, Parameter, STRING, argument, json, qu
 use crate::forwarding::auth::Caller;
 use crate::forwarding::error::ApiError;
 use crate::forwarding::request::call::Call;
-use crate::forwarding::request::trace;
 use crate::http::response::{self, Response};
 use crate::notes::{operations, range_report};
 
@@ -32,7 +31,7 @@ pub async fn show(call: &Call<'_>, caller: &Caller, id: &str) -> Result<Response
     if wait_s > WAIT_S_MAX {
         return Err(ApiError::BadParameter { field: "wait", expected: "0 to 25 seconds" });
     }
-    trace::expect_wait(wait_s);
+    call.app.context.trace.expect_wait(wait_s);
     report(call, caller, operations::wait(call, caller, id, Duration::from_secs(wait_s)).await?)
 }
 

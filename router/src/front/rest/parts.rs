@@ -1,8 +1,6 @@
 //! `parts/{c}`: the sizes and digests of the parts of a version. With them, a client finds the
 //! bytes that it need not send or download.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
@@ -39,7 +37,7 @@ pub async fn respond(
     let at = past::moment(call, caller).await?;
     let version = Download::open(call, caller, &address, at).await?;
     let (revision, size) = (version.scroll.revision, version.scroll.length);
-    let (app, owner) = (Arc::clone(call.app), caller.owner());
+    let (app, owner) = (call.app.clone(), caller.owner());
     let list = List { app, owner, version, algorithm, offset: 0, cut: None };
     let mut start = Output::default();
     start.extend_from_slice(
@@ -66,7 +64,7 @@ enum Algorithm {
 
 /// A list that is being sent.
 struct List {
-    app: Arc<App>,
+    app: App,
     owner: Owner,
     version: Download,
     algorithm: Algorithm,

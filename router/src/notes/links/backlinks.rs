@@ -51,7 +51,7 @@ impl Backlinks {
 
         let (of_names, of_notes): (Vec<u32>, Vec<u32>) =
             target.keys().into_iter().partition(|key| keys::is_of_name(*key));
-        let (mut unread, mut memory, mut bytes) = (Vec::new(), budget.texts.empty(owner), 0_u64);
+        let (mut unread, mut memory, mut bytes) = (Vec::new(), budget.empty_text(owner), 0_u64);
         for (link_keys, reads) in [(of_names, false), (of_notes, true)] {
             let scan = ScanScrolls { phext: phext.clone(), link_keys, ..ScanScrolls::default() };
             let (mut pages, mut is_done) = (source.pages(scan, None), false);

@@ -1,6 +1,5 @@
 //! Decodes a request body in small steps, on the tenant's share of threads.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -18,7 +17,7 @@ use crate::http::body::Incoming;
 const INLINE_BYTES_MAX: usize = 8 << 10;
 
 pub struct Gzip {
-    app: Arc<App>,
+    app: App,
     owner: Owner,
     /// `None` after the end.
     decoder: Option<Decoder>,
@@ -30,8 +29,8 @@ pub struct Gzip {
 }
 
 impl Gzip {
-    pub fn new(app: &Arc<App>, owner: Owner) -> Self {
-        let (app, decoder) = (Arc::clone(app), Some(Decoder::default()));
+    pub fn new(app: &App, owner: Owner) -> Self {
+        let (app, decoder) = (app.clone(), Some(Decoder::default()));
         Self {
             app,
             owner,

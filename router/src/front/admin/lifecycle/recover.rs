@@ -21,7 +21,7 @@ pub async fn respond(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError
     };
     let lost = names.iter().map(find).collect::<Result<_, _>>()?;
     if !dry_run {
-        crate::forwarding::auth::access::note_write();
+        call.app.context.note_write();
         audit(call, "recover", &names.join(","));
     }
     let plan = call.forward().recover(RecoveryRequest { lost, dry_run }).await?;

@@ -16,7 +16,6 @@ mod large_file;
 mod tar;
 
 use std::fmt::Write as _;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -60,7 +59,7 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
         serde_json::to_vec_pretty(&show::tenant_info(&tenant, keys)).unwrap_or_default()
     };
     let archive = Archive {
-        app: Arc::clone(call.app),
+        app: call.app.clone(),
         tenant,
         phext_pages,
         phexts: phexts.into_iter(),
@@ -82,7 +81,7 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
 
 /// An archive that is being sent.
 struct Archive {
-    app: Arc<App>,
+    app: App,
     tenant: TenantRecord,
     phext_pages: PhextPages,
     /// Phexts of the last page that have not been sent yet.

@@ -11,7 +11,7 @@ use ranch_proto::schema::{
 
 use super::{input, keys};
 use crate::describe::{Description, IDEMPOTENCY_KEY, json};
-use crate::forwarding::accounting::{call_accounting, call_token};
+use crate::forwarding::accounting::call_accounting;
 use crate::forwarding::auth::scope;
 use crate::forwarding::auth::{self, Caller, confirmations};
 use crate::forwarding::error::ApiError;
@@ -88,7 +88,7 @@ pub async fn revoke(call: &Call<'_>, caller: &Caller, key_id: &str) -> Result<Re
     // No other key can block a revocation, through this limit or through the tenant's call limits.
     let of_key = format!("{}/{}", caller.tenant, own.key_id);
     call.app.key_commands.admit(if action.is_ok() { &of_key } else { &caller.tenant })?;
-    call_token::defer();
+    call.app.context.token.defer();
     let change = Change::from(action);
     let (_, ended) = propose(call, caller, change, "revoke descendant", key_id.as_bytes()).await?;
     Ok(keys::revoked(call, &caller.tenant, key_id, ended))

@@ -182,7 +182,7 @@ async fn sort_values(app: &App, value: fn(&Usage) -> u64) -> (SortValues, BTreeS
     (values, missing)
 }
 
-async fn usage_of(app: &Arc<App>, tenant: &TenantRecord) -> Option<Usage> {
+async fn usage_of(app: &App, tenant: &TenantRecord) -> Option<Usage> {
     let source = Source::of_tenant(app, tenant);
     let reply = source.ask(read_request::Kind::Usage(TenantUsage {}));
     match tokio::time::timeout(SHARD_TIMEOUT, reply).await {

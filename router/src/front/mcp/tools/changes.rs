@@ -15,7 +15,6 @@ use crate::forwarding::auth::Caller;
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::call::Call;
-use crate::forwarding::request::trace;
 use crate::http::date;
 use crate::notes::Notes;
 use crate::notes::change_feeds::{Cursor, SharedChange};
@@ -122,7 +121,7 @@ pub async fn recent_changes(
     let outcome = match after {
         Some(after) => {
             let watcher = Watcher::new(call, caller, notes, after, list, pattern)?;
-            trace::expect_wait(wait);
+            call.app.context.trace.expect_wait(wait);
             following(call, caller, watcher, Duration::from_secs(wait)).await
         }
         None => latest(call, caller, list).await,

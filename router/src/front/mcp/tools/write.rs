@@ -172,7 +172,7 @@ async fn apply_edit(
     let stored = address.key();
     let deadline = Instant::now() + call.app.options.request_deadline;
     let budget = &call.app.budget;
-    let (mut copy, mut has_waited) = (budget.texts.empty(caller.owner()), false);
+    let (mut copy, mut has_waited) = (budget.empty_text(caller.owner()), false);
     loop {
         let get = GetScroll { phext: address.phext.clone(), coordinate: stored.clone() };
         let found = match source.scroll(get).await?.0 {

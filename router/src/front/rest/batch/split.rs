@@ -100,7 +100,7 @@ async fn execute_parts(
     whole: &Command,
     parts: &[Part],
 ) -> Result<Vec<Outcome>, ForwardError> {
-    let (app, forward) = (call.app, &call.forward());
+    let (app, forward) = (call.app, call.forward());
     let time = app.options.request_deadline + TIME_PER_COMMAND * parts.len() as u32;
     let deadline = Instant::now() + time;
     let send = |number: usize| async move {

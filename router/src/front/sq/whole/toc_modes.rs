@@ -161,7 +161,7 @@ async fn counts(
     components: usize,
 ) -> Result<(Vec<([u32; COMPONENTS], ScrollCount)>, Share), ApiError> {
     let Some(pattern) = pattern(at) else {
-        return Ok((Vec::new(), call.app.budget.texts.empty(caller.owner())));
+        return Ok((Vec::new(), call.app.budget.empty_text(caller.owner())));
     };
     let components = components as u32;
     let request = CountScrolls { phext, pattern, components, ..CountScrolls::default() };

@@ -30,7 +30,7 @@ pub async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Response, Ap
     // Use another thread: cutting and hashing would block this worker.
     let groups = host::spawn_blocking(move || cut(slice, length, offset)).await;
     let mut groups = groups.map_err(|_| ForwardError::Unavailable)?;
-    let (forward, upload) = (&call.forward(), &upload);
+    let (forward, upload) = (call.forward(), &upload);
     if let Some(state) = forward.read_upload(upload, None).await?.upload {
         groups.retain(|add| state.length != length || !has_arrived(add, &state.received));
     }
