@@ -151,11 +151,11 @@ impl Protocol {
             earlier_pauses,
         });
         let (slot_of_requests, ending) = (Arc::clone(&slot), Arc::clone(&self.ending));
-        let (stalls, streams) = (self.stalls.clone(), StreamExecutor::default());
-        let builder = builder(streams.clone());
+        let (stalls, executor) = (self.stalls.clone(), StreamExecutor::default());
+        let builder = builder(executor.clone());
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
             let multiplexed = request.version() == Version::HTTP_2;
-            let reset = multiplexed.then(|| streams.announce_stream());
+            let stream_reset = multiplexed.then(|| executor.announce_stream());
             let in_flight = client.activity.begin(multiplexed);
             let sender =
                 Sender { connection: Arc::clone(&client), arrived: std::time::Instant::now() };
@@ -183,7 +183,7 @@ impl Protocol {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 response::begin(&mut response, in_flight);
-                let watch = |body| WatchedBody::new(body, &stalls, &slot, reset);
+                let watch = |body| WatchedBody::new(body, &stalls, &slot, stream_reset);
                 Ok::<_, Infallible>(response.map(watch))
             }
         });
@@ -204,8 +204,8 @@ impl Protocol {
 }
 
 /// hyper's settings for a connection.
-fn builder(streams: StreamExecutor) -> Builder<StreamExecutor> {
-    let mut builder = Builder::new(streams);
+fn builder(executor: StreamExecutor) -> Builder<StreamExecutor> {
+    let mut builder = Builder::new(executor);
     builder
         .http1()
         .timer(TokioTimer::new())

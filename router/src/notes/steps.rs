@@ -28,6 +28,7 @@ use crate::forwarding::auth::{Caller, audit};
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, waits_for_conflict};
 use crate::forwarding::request::call::Call;
+use crate::forwarding::request::hash::hash;
 use crate::notes::erasure::OtherReading;
 use crate::notes::links::{self, LinkPlanner};
 use crate::notes::source::Source;
@@ -473,7 +474,7 @@ impl Operation {
         let op = RangeOp { from: as_given(&self.op.from).to_owned(), ..self.op.clone() };
         let until = self.until.as_ref().map(|until| format!(" {until}"));
         let moments = self.moment.clone() + &until.unwrap_or_default();
-        let content = scrolls::hash([b"range", &op.encode_to_vec(), moments.as_bytes()]);
+        let content = hash([b"range", &op.encode_to_vec(), moments.as_bytes()]);
         let given = scrolls::idempotency(call, &caller.tenant, || content.clone())?;
         let random = || Idempotency { key: RequestId::random_bytes(), content };
         Ok(given.filter(|_| !self.op.dry_run).unwrap_or_else(random))

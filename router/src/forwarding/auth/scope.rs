@@ -48,7 +48,7 @@ pub fn explain(body: &[u8]) -> Option<ApiError> {
 }
 
 /// The caller prefixes the error message with the name of the rule.
-pub(super) fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, String> {
+pub fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRule, String> {
     if rule.p.is_none() && rule.pattern.is_none() {
         return Err(" is empty: give `p`, `in` or both".to_owned());
     }
