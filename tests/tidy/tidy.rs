@@ -8,7 +8,6 @@ mod long_tests;
 mod messages;
 mod node_handles;
 mod old_features;
-mod senders;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,8 +2,8 @@
 //! a scoped key that never exceeds the key that a person enters on the consent page.
 //!
 //! Everything that a later request needs is in the directory or in a sealed text
-//! ([`crate::forwarding::auth::tokens`]), so each step may reach another router. A request reaches the
-//! meta group only with a valid key, code or token.
+//! ([`crate::forwarding::auth::tokens`]), so each step may reach another router. A request reaches
+//! the meta group only with a valid key, code or token.
 
 mod authorize;
 mod clients;

@@ -22,8 +22,7 @@ pub struct Connection {
     pub earlier_pauses: u64,
 }
 
-/// The client of one request. It travels with the request: in its body, then in its `Call`, and
-/// then in the `Forward` that sends its changes.
+/// The client of one request. It travels in the request's body, and then in its context.
 #[derive(Clone)]
 pub struct Sender {
     pub connection: Arc<Connection>,
