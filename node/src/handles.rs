@@ -10,12 +10,12 @@
 
 use std::sync::Arc;
 
+use ranch_groups::Admission;
 use ranch_net::link::Links;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::NodeId;
 use ranch_proto::directory::{Freshness, SharedDirectory};
 use ranch_proto::tenant_load::TenantLoad;
-use ranch_raft::Admission;
 use ranch_raft::group::{self, Timers};
 use ranch_store::MetaFeed;
 use tokio::sync::mpsc;

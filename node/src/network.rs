@@ -107,6 +107,8 @@ impl Network {
     }
 }
 
+impl ranch_raft::group::Network<ranch_store::StateMachine> for Network {}
+
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 

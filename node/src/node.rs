@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
+use ranch_groups::GroupCore;
 use ranch_net::link::{LinkOptions, Links};
 use ranch_platform::host;
 use ranch_proto::join_secret::JoinKey;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 use ranch_raft::group::Urgency;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use ranch_groups::{Admission, GroupCore, GroupOptions, MetaGroup, ShardGroup};
 use ranch_platform::host;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::{GroupId, ReplicaId};
-use ranch_raft::group::{GroupOptions, MetaGroup, ShardGroup};
-use ranch_raft::{Admission, GroupCore};
+use ranch_raft::group::CoreOptions;
 use ranch_store::StateMachine;
 use tokio::sync::mpsc;
 
@@ -137,15 +137,19 @@ impl Replicas {
     }
 
     fn group_options(&self, group: GroupId, replica: ReplicaId) -> GroupOptions {
-        GroupOptions {
+        let core = CoreOptions {
             group,
             replica,
             config: Arc::clone(&self.options.raft_config),
+            may_sleep: group != GroupId::META,
+            ranking: self.options.ranking.clone(),
+        };
+        GroupOptions {
+            core,
             queue: self.options.queue_max,
             admission: Arc::clone(&self.options.work_admission),
             version: self.cluster.feed.version().clone(),
             tenant_load: self.options.tenant_load.clone(),
-            ranking: self.options.ranking.clone(),
         }
     }
 

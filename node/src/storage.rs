@@ -14,9 +14,10 @@ pub(crate) mod stopped;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ranch_disk::DamageMarker;
 use ranch_proto::GroupId;
 use ranch_raft::log::LogStore;
-use ranch_store::{DamageMarker, StateStore};
+use ranch_store::StateStore;
 
 use self::disk::Disk;
 

@@ -4,7 +4,7 @@
 //! Decoding checks every required field, because the bytes may come from a damaged disk or from
 //! another process.
 
-// openraft requires a map of nodes. Ours are empty, because the directory has the addresses.
+// openraft requires a map of nodes. Ours are empty, because the network knows the addresses.
 #![allow(clippy::zero_sized_map_values)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,18 +111,18 @@ pub fn snapshot_meta_from_wire(meta: &wire::SnapshotMeta) -> Result<SnapshotMeta
 
 /// Encodes an entry. The payload's bytes are shared, not copied.
 pub fn entry_to_wire(entry: &Entry) -> wire::Entry {
-    let ranch_store::Entry { log_id, payload } = entry_to_store(entry);
+    let crate::Entry { log_id, payload } = entry_to_apply(entry);
     wire::Entry { log_id: Some(log_id), payload: Some(payload) }
 }
 
 /// Converts an entry to the form in which a state machine applies it.
-pub fn entry_to_store(entry: &Entry) -> ranch_store::Entry {
+pub fn entry_to_apply(entry: &Entry) -> crate::Entry {
     let payload = match &entry.payload {
         EntryPayload::Blank => wire::entry::Payload::Blank(true),
         EntryPayload::Normal(proposal) => wire::entry::Payload::Normal(proposal.0.clone()),
         EntryPayload::Membership(m) => wire::entry::Payload::Membership(membership_to_wire(m)),
     };
-    ranch_store::Entry { log_id: log_id_to_wire(&entry.log_id), payload }
+    crate::Entry { log_id: log_id_to_wire(&entry.log_id), payload }
 }
 
 /// Decodes an entry.

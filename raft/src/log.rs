@@ -20,13 +20,14 @@
 //!
 //! Deliberately absent: repair. The other replicas refill a replica whose log is damaged.
 
+mod compat;
 mod crash_point;
 mod directory;
 mod error;
 mod group_log;
 mod group_state;
+pub mod keys;
 mod latest_vote;
-mod old_database;
 mod options;
 mod queue;
 mod reader;

@@ -1,34 +1,35 @@
-//! Lets openraft drive a state machine of `ranch-store`, which uses the stored protobuf messages
-//! instead of openraft's types.
+//! Lets openraft drive a [`StateMachine`], which uses the stored protobuf messages instead of
+//! openraft's types.
 
 use std::io;
 use std::pin::pin;
 
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use parking_lot::Mutex;
 use ranch_platform::host::{self, Simulator};
-use ranch_store::{SnapshotBuilder, SnapshotHandle, StateMachine};
 
-use crate::convert::{entry_to_store, snapshot_meta_from_wire, snapshot_meta_to_wire};
+use crate::convert::{entry_to_apply, snapshot_meta_from_wire, snapshot_meta_to_wire};
 use crate::log::GroupLogReader;
+use crate::state_machine::{Snapshot, StateMachine};
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
-type Snapshot = SnapshotOf<TypeConfig, SnapshotHandle>;
-
 /// A state machine with the log from which it applies entries.
-pub struct StateAdapter {
-    pub machine: StateMachine,
+pub struct StateAdapter<M> {
+    pub machine: M,
     pub log: GroupLogReader,
 }
 
-impl RaftStateMachine<TypeConfig> for StateAdapter {
-    type SnapshotData = SnapshotHandle;
-    type SnapshotBuilder = SnapshotAdapter;
+impl<M: StateMachine> RaftStateMachine<TypeConfig> for StateAdapter<M> {
+    type SnapshotData = M::SnapshotData;
+    type SnapshotBuilder = SnapshotAdapter<M::SnapshotData>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        let applied = snapshot_meta_from_wire(self.machine.applied()).map_err(io::Error::other)?;
+        let applied = self.machine.position().meta();
+        let applied = snapshot_meta_from_wire(&applied).map_err(io::Error::other)?;
         Ok((applied.last_log_id, applied.last_membership))
     }
 
@@ -43,29 +44,32 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
         let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
         let entries = with_proposals(&self.log, entries).await.zip(stream::iter(responders));
         let entries =
-            entries.map(|(entry, responder)| entry.map(|it| (entry_to_store(&it), responder)));
-        self.machine.apply(pin!(entries), ApplyResponder::send).await
+            entries.map(|(entry, responder)| entry.map(|it| (entry_to_apply(&it), responder)));
+        let respond = |to: ApplyResponder<TypeConfig>, output: M::Output| to.send(Box::new(output));
+        self.machine.apply(pin!(entries), respond).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotAdapter> {
-        let can_build = force || self.machine.has_durable_entries();
-        can_build.then(|| SnapshotAdapter(self.machine.snapshot_builder(force)))
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
+        let can_build = force || self.machine.can_build_snapshot();
+        can_build.then(|| SnapshotAdapter(Mutex::new(Box::pin(self.machine.build_snapshot(force)))))
     }
 
-    async fn get_snapshot_builder(&mut self) -> SnapshotAdapter {
-        SnapshotAdapter(self.machine.snapshot_builder(true))
+    async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
+        SnapshotAdapter(Mutex::new(Box::pin(self.machine.build_snapshot(true))))
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: SnapshotHandle,
+        data: M::SnapshotData,
     ) -> io::Result<()> {
-        Ok(self.machine.install_snapshot(&snapshot_meta_to_wire(meta), snapshot).await?)
+        self.machine.install_snapshot(&snapshot_meta_to_wire(meta), data).await
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        self.machine.current_snapshot().map(snapshot_from_store).transpose()
+    async fn get_current_snapshot(
+        &mut self,
+    ) -> io::Result<Option<SnapshotOf<TypeConfig, M::SnapshotData>>> {
+        self.machine.current_snapshot().map(snapshot_to_openraft).transpose()
     }
 }
 
@@ -85,17 +89,20 @@ async fn with_proposals(
     stored.chain(missing).take(count).right_stream()
 }
 
-pub struct SnapshotAdapter(SnapshotBuilder);
+/// Builds one snapshot. The mutex is never locked, but openraft requires a builder to be `Sync`.
+pub struct SnapshotAdapter<Data>(Mutex<BoxFuture<'static, io::Result<Snapshot<Data>>>>);
 
-impl RaftSnapshotBuilder<TypeConfig> for SnapshotAdapter {
-    type SnapshotData = SnapshotHandle;
+impl<Data: Send + 'static> RaftSnapshotBuilder<TypeConfig> for SnapshotAdapter<Data> {
+    type SnapshotData = Data;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        snapshot_from_store(self.0.build().await?)
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, Data>> {
+        snapshot_to_openraft(self.0.get_mut().await?)
     }
 }
 
-fn snapshot_from_store(snapshot: ranch_store::Snapshot) -> io::Result<Snapshot> {
+fn snapshot_to_openraft<Data: Send + 'static>(
+    snapshot: Snapshot<Data>,
+) -> io::Result<SnapshotOf<TypeConfig, Data>> {
     let meta = snapshot_meta_from_wire(&snapshot.meta).map_err(io::Error::other)?;
-    Ok(Snapshot { meta, snapshot: snapshot.handle })
+    Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot: snapshot.data })
 }

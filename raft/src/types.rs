@@ -1,23 +1,27 @@
 //! openraft's type configuration for all groups, and short names for its types.
 //!
-//! The payload of a log entry is an encoded `ShardEntry` or `MetaEntry`. Only the state machine
-//! decodes it; to the log, the network and openraft it is opaque bytes.
+//! The payload of a log entry is opaque bytes, which only the state machine decodes. The result of
+//! an entry is opaque, too. So one configuration serves all state machines, and the log, the
+//! network and most of openraft are compiled once.
 
+use std::any::Any;
 use std::fmt;
 
 use bytes::Bytes;
 use openraft::alias::{EntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
-use ranch_store::ApplyResult;
 
 openraft::declare_raft_types!(
-    /// Types of all groups, for shards and the meta group alike.
+    /// Types of all groups.
     pub TypeConfig:
         D = Proposal,
-        R = ApplyResult,
+        R = AnyOutput,
         NodeId = u64,
         Node = openraft::EmptyNode,
         Responder<T> = crate::responder::Responder<T>,
 );
+
+/// The [`Output`](crate::StateMachine::Output) of an entry, on its way to the proposer.
+pub type AnyOutput = Box<dyn Any + Send + Sync>;
 
 /// An encoded entry for the group's state machine, as proposed by a leader.
 #[derive(Clone, PartialEq, Eq)]

@@ -29,13 +29,30 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ("markdown", &["front-matter", "proto"]),
     ("merge", &["front-matter"]),
     ("net", &["compression", "config", "platform", "proto"]),
-    ("store", &["compression", "markdown", "merge", "placement", "platform", "proto", "search"]),
-    ("raft", &["config", "platform", "proto", "store"]),
+    ("disk", &["platform", "proto"]),
+    ("raft", &["disk", "platform", "proto"]),
+    (
+        "store",
+        &[
+            "compression",
+            "disk",
+            "markdown",
+            "merge",
+            "placement",
+            "platform",
+            "proto",
+            "raft",
+            "search",
+        ],
+    ),
+    ("groups", &["config", "platform", "proto", "raft", "store"]),
     (
         "node",
         &[
             "compression",
             "config",
+            "disk",
+            "groups",
             "http-client",
             "net",
             "placement",
@@ -85,7 +102,7 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     ("chaos", &["api", "cli", "config", "http-client", "model", "placement", "platform", "proto"]),
     ("model", &[]),
-    ("memory-shards", &["platform", "proto", "store"]),
+    ("memory-shards", &["platform", "proto", "raft", "store"]),
     ("model-store", &["chaos", "memory-shards", "model", "proto", "router"]),
     (
         "sim",
@@ -107,7 +124,8 @@ const DEPENDENCIES: &[(&str, &[&str])] = &[
 ];
 /// Further dependencies of tests.
 const TEST_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("ranch", &["chaos", "model", "placement", "store", "sync"]),
+    ("ranch", &["chaos", "model", "placement", "raft", "store", "sync"]),
+    ("groups", &["disk"]),
     ("costs", &["api", "compression", "markdown", "merge", "proto", "search"]),
     ("router", &["memory-shards"]),
     ("sim", &["placement", "raft"]),
@@ -115,8 +133,8 @@ const TEST_DEPENDENCIES: &[(&str, &[&str])] = &[
 /// Libraries that only some crates may use.
 const RESTRICTED: [(&str, &[&str]); 3] = [
     ("saphyr-parser", &["front-matter"]),
-    ("rocksdb", &["store", "raft"]),
-    ("openraft", &["raft", "node", "sim"]),
+    ("rocksdb", &["disk", "store", "raft"]),
+    ("openraft", &["raft", "groups", "node", "sim"]),
 ];
 /// Functions that the state machines must not call: applying a command must have the same result on
 /// every replica, and when it is repeated.
@@ -163,7 +181,6 @@ const STORE_LAYERS: &[&str] = &[
     "keys",
     "value",
     "background",
-    "rocks",
     "error",
     "format",
     "db",
@@ -362,8 +379,15 @@ fn state_machines_are_deterministic() {
 
 #[test]
 fn servers_use_nothing_that_the_simulation_cannot_replace() {
-    let servers =
-        ["crates/base/net/src", "crates/data/store/src", "raft/src", "node/src", "router/src"];
+    let servers = [
+        "crates/base/disk/src",
+        "crates/base/net/src",
+        "crates/data/groups/src",
+        "crates/data/store/src",
+        "raft/src",
+        "node/src",
+        "router/src",
+    ];
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
         if servers.iter().any(|dir| path.starts_with(dir)) && !path.ends_with("tests.rs") {

@@ -10,7 +10,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{Coordinate, GroupId, RequestId};
-use ranch_store::{ApplyResult, Entry, ShardReader, StateMachine, StateOptions, StateStore};
+use ranch_raft::Entry;
+use ranch_store::{ApplyResult, ShardReader, StateMachine, StateOptions, StateStore};
 
 const TENANT: &str = "will";
 pub const PHEXT: &str = "index";

@@ -1,8 +1,8 @@
 //! Records the calls of requests, and adds call counts to reports of a tenant's usage.
 
+use ranch_groups::ShardGroup;
 use ranch_proto::schema::{CallMethod, ReadReply, ReadRequest, RecordCall, read_reply};
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::ShardGroup;
 
 use super::{CallCounters, CallLimits, counts_today, now_ms};
 

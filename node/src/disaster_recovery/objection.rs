@@ -31,10 +31,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_groups::GroupCore;
 use ranch_platform::host;
 use ranch_proto::GroupId;
 use ranch_proto::schema::{GroupStatus, ProbeReply, ProbeRequest};
-use ranch_raft::GroupCore;
 
 use super::Recovery;
 use super::survey::last_stamp_ms;

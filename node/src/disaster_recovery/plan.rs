@@ -8,7 +8,7 @@ use ranch_proto::schema::{
     SurveyRequest,
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
+use ranch_raft::group::next_era;
 
 /// Plans the recovery from the loss of the nodes `asked.lost`. `surveys` has all other nodes.
 pub(super) fn plan(
@@ -52,7 +52,7 @@ pub(super) fn plan(
         // The term of a shard without any replica is unknown, but its era cannot be later than the
         // latest era of the other groups.
         let highest_term = groups.values().flatten().map(|log| log.term).max().unwrap_or(0);
-        let term = GroupCore::next_era(highest_term);
+        let term = next_era(highest_term);
         let (epoch, lost) = (directory.epoch, lost.to_vec());
         plan.recover = Some(Recover { epoch, term, lost, shards, planned_ms });
     }

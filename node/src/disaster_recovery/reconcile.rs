@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use ranch_groups::ShardGroup;
 use ranch_proto::schema::{
     FoundTenant, InventoryItem, Reconcile, RecoveryStatus, Request, meta_command::Action,
     move_step::Step, reply, request,
 };
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::ShardGroup;
 use ranch_store::MetaFeed;
 use tokio::time::Interval;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_groups::{GroupCore, ShardGroup};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{Command, RecoveryRequest, ShardEntry, SurveyRequest};
 use ranch_proto::{GroupId, NodeId};
-use ranch_raft::{GroupCore, ShardGroup};
 use ranch_store::ReadError;
 use tokio::time::Interval;
 

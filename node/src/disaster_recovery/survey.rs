@@ -11,7 +11,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::schema::{ProbeReply, ReplicaLog, Request, Survey, SurveyRequest, reply, request};
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_raft::convert::{entry_to_store, log_id_to_wire, membership_to_wire};
+use ranch_raft::convert::{entry_to_apply, log_id_to_wire, membership_to_wire};
 use ranch_raft::log::LogStore;
 
 use super::Recovery;
@@ -127,7 +127,7 @@ pub(super) async fn last_stamp_ms(log: &LogStore, group: GroupId) -> Option<u64>
     // One by one, because entries can be large.
     for index in (last.saturating_sub(STAMPED_ENTRIES)..=last).rev() {
         let entry = reader.try_get_log_entries(index..=index).await.ok()?.pop()?;
-        let stamp_ms = stamp_ms(&entry_to_store(&entry).payload);
+        let stamp_ms = stamp_ms(&entry_to_apply(&entry).payload);
         if stamp_ms != 0 {
             return Some(stamp_ms);
         }

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ranch_groups::ShardGroup;
 use ranch_platform::shares::{Owner, Share, Shares};
 use ranch_proto::ShardError;
 use ranch_proto::schema::search_scrolls::Query;
 use ranch_proto::schema::{QueryVector, ReadReply, ReadRequest, read_reply, read_request};
-use ranch_raft::ShardGroup;
 use ranch_store::{MeaningSearch, MetaFeed, PASSAGE_BYTES_MAX, VectorRules};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use xxhash_rust::xxh3::xxh3_128;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::{Directory, Freshness, TenantKind};
 use ranch_proto::schema::{Command, OpStatus, StoreVectors, TenantRecord};
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::ShardGroup;
 use ranch_store::{
     MetaFeed, ReadError, ShardVectors, VectorLag, VectorOptions, VectorPass, VectorRules,
 };
@@ -211,7 +211,7 @@ impl Job {
             return Ok(false);
         }
         // A new leader may not have applied the vectors that the previous one has stored.
-        self.shard.core().tenant_read_barrier(&self.tenant, None).await?;
+        self.shard.core().scoped_read_barrier(&self.tenant, None).await?;
         if !self.shard.has_generation(&self.tenant, self.generation) {
             return Ok(false);
         }

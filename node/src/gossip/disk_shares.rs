@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use ranch_groups::ShardGroup;
 use ranch_proto::schema::{Command, DiskUser, op, range_op};
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_proto::{CommandKind, NodeId, ShardError};
-use ranch_raft::ShardGroup;
 
 use crate::cluster::Cluster;
 use crate::gossip::disk_admission::{AMPLE_BYTES, DiskAdmission, frees_space};

@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
+use ranch_groups::GroupCore;
 use ranch_proto::schema::GroupLeader;
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 use tokio::sync::watch;
 
 /// Cheap to clone; all clones share one state.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_groups::GroupCore;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId, ShardError};
-use ranch_raft::GroupCore;
 use ranch_raft::group::Urgency;
 use tokio::time::Interval;
 

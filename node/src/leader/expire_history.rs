@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::TenantKind;
 use ranch_proto::schema::Command;
 use ranch_proto::{Directory, GroupId, ReplicaId, ShardError};
-use ranch_raft::ShardGroup;
 use ranch_store::{LeaderTime, MetaFeed, ReadError, ShardReader};
 
 use crate::calls::now_ms;

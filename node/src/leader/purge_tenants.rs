@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_groups::MetaGroup;
 use ranch_proto::directory::TenantKind;
 use ranch_proto::schema::{
     Command, Request, TenantPurged, TenantRecord, meta_command::Action, reply, request,
 };
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::MetaGroup;
 
 use crate::cluster::Cluster;
 use crate::disaster_recovery::gate::RecoveryGate;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{CancelOperation, Command, ListOperations, TenantOperation};
 use ranch_proto::{GroupId, RequestId, ShardError};
-use ranch_raft::ShardGroup;
 use ranch_store::{MetaFeed, OperationId};
 use tokio::task::{AbortHandle, JoinSet};
 

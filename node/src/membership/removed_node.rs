@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_groups::GroupCore;
 use ranch_net::link::Links;
 use ranch_proto::NodeId;
 use ranch_proto::schema::{ProbeReply, ProbeRequest};
 use ranch_proto::versions::SupportedVersions;
-use ranch_raft::GroupCore;
 
 use crate::calls::now_ms;
 use crate::cluster::Cluster;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_groups::GroupCore;
 use ranch_placement::{LeaderView, MoveSettings, Presences, Survey, heal};
 use ranch_proto::schema::{HealingStatus, Loads, MarkNodeLost, meta_command::Action};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 
 use super::membership_plan::committed_voters;
 use crate::calls::now_ms;

@@ -7,9 +7,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_groups::GroupCore;
 use ranch_proto::schema::tenant_move::Phase;
 use ranch_proto::{GroupId, ReplicaId};
-use ranch_raft::GroupCore;
 use ranch_raft::group::Urgency;
 
 use crate::cluster::Cluster;

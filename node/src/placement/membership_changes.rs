@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ranch_groups::GroupCore;
 use ranch_placement::meta_voters;
 use ranch_proto::schema::{EndMove, ShardRecord, meta_command::Action};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 use ranch_raft::group::{GroupError, Urgency};
 
 use super::Placement;

@@ -38,12 +38,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use ranch_groups::ShardGroup;
 use ranch_proto::schema::{
     Command, HashTenantRows, MoveProgress, MoveStep, TenantGeneration, TenantMove, move_step::Step,
     reply, tenant_move::Phase,
 };
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::ShardGroup;
 use ranch_store::{MetaFeed, StateStore};
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
 use parking_lot::RwLock;
+use ranch_groups::{GroupCore, MetaGroup, ShardGroup};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_raft::{GroupCore, MetaGroup, ShardGroup};
 
 use crate::gossip::leader_tracker::LeaderTracker;
 

@@ -19,10 +19,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_groups::GroupCore;
 use ranch_net::link::{Lane, Links};
 use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId};
-use ranch_raft::GroupCore;
 use tokio::sync::watch;
 use tokio::time::Interval;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ranch_config::StorageConfig;
+use ranch_groups::GroupCore;
 use ranch_net::link::Links;
-use ranch_raft::GroupCore;
 use ranch_raft::group::RetentionLimits;
 
 use super::snapshot::SnapshotSender;

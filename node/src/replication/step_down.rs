@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_groups::GroupCore;
 use ranch_net::link::Lane;
 use ranch_platform::backoff::doubled;
 use ranch_proto::schema::{FindFastLinks, Request, TransferRequest, reply, request};
 use ranch_proto::{NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 use ranch_raft::convert::vote_to_wire;
 use ranch_raft::group::{TransferError, Urgency};
 

@@ -16,8 +16,9 @@ use ranch_proto::directory::Freshness;
 use ranch_proto::schema::LogId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::{GroupId, NodeId};
-use ranch_raft::convert::{entry_to_store, log_id_to_wire};
-use ranch_store::{Entry, MetaFeed, MetaPreview};
+use ranch_raft::Entry;
+use ranch_raft::convert::{entry_to_apply, log_id_to_wire};
+use ranch_store::{MetaFeed, MetaPreview};
 
 use super::comparison::{Comparison, SILENCE_TIMEOUT};
 use super::freshness::MetaFreshness;
@@ -80,7 +81,7 @@ pub(crate) async fn preview_log(storage: &Storage, feed: &Arc<MetaFeed>) -> Resu
     let mut entries = pin!(reader.read_in_parts(first..last.index + 1).await);
     let mut suspensions = Vec::new();
     while let Some(entry) = entries.try_next().await.map_err(|error| failed(error.to_string()))? {
-        if let Entry { log_id, payload: Payload::Normal(payload) } = entry_to_store(&entry) {
+        if let Entry { log_id, payload: Payload::Normal(payload) } = entry_to_apply(&entry) {
             suspensions.extend(preview.run(log_id, payload)?);
         }
     }

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
+use ranch_groups::GroupCore;
 use ranch_proto::schema::{TransferLeadership, TransferLeadershipReply};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_raft::GroupCore;
 use ranch_raft::group::{TransferError, Urgency};
 
 use crate::cluster::Cluster;

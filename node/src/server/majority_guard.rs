@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_groups::MetaGroup;
 use ranch_placement::why_not_remove;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
@@ -15,7 +16,6 @@ use ranch_proto::schema::{
     meta_command::Action, request,
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId, RequestId, ShardError, hex};
-use ranch_raft::MetaGroup;
 
 use super::request_handler::RequestHandler;
 

@@ -3,11 +3,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use ranch_groups::GroupCore;
 use ranch_net::tls::CertificateHealth as _;
 use ranch_platform::process;
 use ranch_proto::ShardError;
 use ranch_proto::schema::{DiskStatus, MetricFamily, PeerRoundTrip};
-use ranch_raft::GroupCore;
 use ranch_raft::log::{FSYNC_BUCKETS_US, LogStats};
 
 use super::status::StatusReporter;

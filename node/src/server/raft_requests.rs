@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
+use ranch_groups::GroupCore;
 use ranch_proto::schema::{self as wire, AppendReply, append_reply};
 use ranch_proto::{GroupId, ReplicaId, ShardError};
-use ranch_raft::GroupCore;
 use ranch_raft::convert::{
     entry_from_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire,
 };

@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_groups::ShardGroup;
 use ranch_net::link::{ConfirmedReads, expiry};
 use ranch_proto::CommandKind;
 use ranch_proto::parts::FILE_BYTES_MAX;
@@ -19,7 +20,6 @@ use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::timeline::{self, Phase};
 use ranch_proto::{GroupId, LeaderDecisions, NodeId, ReplicaId, ShardError};
-use ranch_raft::ShardGroup;
 use tokio::sync::watch;
 use tracing::Instrument as _;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _};
 use parking_lot::RwLock;
 use ranch_config::members::Members;
+use ranch_groups::GroupCore;
 use ranch_net::link::{
     Caller, Connection, Envelope, Flow, FrameSender, Inbound, Outgoing, REVOKED, start_framed,
 };
@@ -19,7 +20,6 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::{SupportedVersions, VersionRange};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_groups::ShardGroup;
 use ranch_net::link::Lane;
 use ranch_proto::schema::{GroupStatus, NodeStatusReply, PeerRoundTrip};
 use ranch_proto::versions::SupportedVersions;
 use ranch_proto::{GroupId, NodeId};
-use ranch_raft::ShardGroup;
 
 use super::metrics::{Refusals, node_metrics, round_trip_metrics};
 use crate::calls::CallCounters;

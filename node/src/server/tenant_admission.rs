@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
+use ranch_groups::ShardGroup;
 use ranch_proto::directory::Directory;
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::ShardGroup;
 
 use crate::calls::CallLimits;
 

@@ -4,12 +4,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ranch_disk::DamageMarker;
 use ranch_net::link::Links;
 use ranch_platform::host;
 use ranch_proto::{GroupId, NodeId};
 use ranch_raft::convert::log_id_from_wire;
 use ranch_raft::log::{LogOptions, LogStore};
-use ranch_store::{DamageMarker, StateOptions, StateStore};
+use ranch_store::{StateOptions, StateStore};
 
 use crate::error::NodeError;
 use crate::options::{NodeOptions, mib};

@@ -9,11 +9,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_disk::DamageMarker;
 use ranch_net::link::{Lane, Links};
 use ranch_proto::directory::{Directory, Update, WatchReceiver};
 use ranch_proto::schema::{ProbeRequest, Request, reply, request};
 use ranch_proto::{GroupId, NodeId};
-use ranch_store::DamageMarker;
 
 use crate::error::NodeError;
 use crate::storage::disk::Disk;

@@ -15,9 +15,8 @@ use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{CommandResult, LogId, ShardEntry};
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{Coordinate, GroupId};
-use ranch_store::{
-    ApplyResult, Entry, ShardExport, ShardReader, StateError, StateMachine, StoredScroll,
-};
+use ranch_raft::Entry;
+use ranch_store::{ApplyResult, ShardExport, ShardReader, StateError, StateMachine, StoredScroll};
 use serde::Serialize;
 
 use crate::calls::now_ms;

@@ -9,8 +9,9 @@ use ranch_proto::directory::Directory;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{LogId, ReplicaLog, Survey};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
+use ranch_raft::Entry;
 use ranch_raft::log::{LogError, StoppedLog};
-use ranch_store::{Entry, StateStore};
+use ranch_store::StateStore;
 use tempfile::TempDir;
 
 use crate::error::NodeError;

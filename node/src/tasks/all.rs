@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use ranch_config::Config;
 use ranch_config::members::Members;
+use ranch_groups::ShardGroup;
 use ranch_placement::MoveSettings;
 use ranch_proto::ReplicaId;
-use ranch_raft::ShardGroup;
 use tokio::time::Instant;
 
 use super::Supervisor;

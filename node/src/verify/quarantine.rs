@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ranch_disk::DamageMarker;
 use ranch_proto::schema::{Request, reply, request};
 use ranch_proto::{GroupId, ShardError};
 use ranch_raft::group::Urgency;
-use ranch_store::DamageMarker;
 use tokio::time::Interval;
 
 use super::Verifier;

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ranch_groups::GroupCore;
 use ranch_platform::host;
 use ranch_proto::schema::{
     DivergentRows, HashRows, Request, RowSlice, RowsHash, VerifyResult, reply, request,
     rows_hash::State, verify_result::Verdict,
 };
 use ranch_proto::{GroupId, ReplicaId, ShardError};
-use ranch_raft::GroupCore;
 use tokio::time::Interval;
 
 use super::checkpoints::Checkpoints;

@@ -10,7 +10,7 @@
 //!
 //! A follower may also have shown an entry to a client that accepts stale reads, as soon as it knew
 //! that the entry was committed. Later reads here must show the entry, too. Therefore, after its
-//! round, a read waits for the entries of its tenant that were announced to followers as committed.
+//! round, a read waits for the entries of its scope that were announced to followers as committed.
 //! It also waits for the entries whose clients were told that the outcome is unknown; see
 //! [`super::pending_proposals`].
 
@@ -23,7 +23,6 @@ use std::time::{Duration, Instant};
 use ranch_platform::host;
 use ranch_proto::schema::Confirmation;
 use ranch_proto::{GroupId, ShardError};
-use ranch_store::Progress;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -31,6 +30,7 @@ pub(super) use self::leadership::Leadership;
 pub use self::votes::Followers;
 use super::pending_proposals::PendingProposals;
 use super::read_rounds;
+use crate::applied_position::AppliedPosition;
 
 /// Maximum number of waiting reads. Above it, reads fail with `Overloaded`.
 const QUEUE_MAX: usize = 16_384;
@@ -45,7 +45,7 @@ pub(super) struct Barrier {
     group: GroupId,
     leadership: Arc<Leadership>,
     queue: mpsc::Sender<Waiter>,
-    progress: Arc<Progress>,
+    applied: Arc<AppliedPosition>,
     pending: Arc<PendingProposals>,
 }
 
@@ -55,20 +55,20 @@ impl Barrier {
         group: GroupId,
         leadership: Leadership,
         followers: impl Followers,
-        progress: Arc<Progress>,
+        applied: Arc<AppliedPosition>,
     ) -> Self {
         let (queue, waiters) = mpsc::channel(QUEUE_MAX);
         let (pending, leadership) = (Arc::clone(&leadership.pending), Arc::new(leadership));
         tokio::spawn(run_rounds(Arc::clone(&leadership), followers, waiters));
-        Self { group, leadership, queue, progress, pending }
+        Self { group, leadership, queue, applied, pending }
     }
 
-    /// Waits until this replica has applied every write of a tenant that was acknowledged or shown
+    /// Waits until this replica has applied every write of a scope that was acknowledged or shown
     /// before the read began, and every write with an unknown outcome that will ever be applied.
-    /// Without the hash of a tenant, this holds for all entries.
+    /// Without the hash of a scope, this holds for all entries.
     pub(super) async fn wait(
         &self,
-        tenant: Option<u64>,
+        scope: Option<u64>,
         confirmation: Option<&Confirmation>,
     ) -> Result<(), ShardError> {
         let arrived = Instant::now();
@@ -78,10 +78,10 @@ impl Barrier {
         } else {
             self.wait_for_round().await?
         };
-        if self.progress.applied() >= announced && self.pending.is_empty() {
+        if self.applied.index() >= announced && self.pending.is_empty() {
             return Ok(());
         }
-        Box::pin(self.wait_for_entries(tenant, arrived, announced)).await
+        Box::pin(self.wait_for_entries(scope, arrived, announced)).await
     }
 
     /// As [`Barrier::wait`] for all entries, but ignores writes with an unknown outcome.
@@ -93,26 +93,26 @@ impl Barrier {
 
     async fn wait_for_entries(
         &self,
-        tenant: Option<u64>,
+        scope: Option<u64>,
         arrived: Instant,
         announced: u64,
     ) -> Result<(), ShardError> {
         let applied = async {
-            self.pending.wait_for_overdue(tenant, arrived).await;
-            if self.progress.applied() < announced {
-                Box::pin(self.wait_for_announced(tenant, announced)).await;
+            self.pending.wait_for_overdue(scope, arrived).await;
+            if self.applied.index() < announced {
+                Box::pin(self.wait_for_announced(scope, announced)).await;
             }
         };
         timeout(APPLY_TIMEOUT, applied).await.map_err(|_| not_applied())
     }
 
-    async fn wait_for_announced(&self, tenant: Option<u64>, announced: u64) {
-        let mut applied = self.progress.watch();
+    async fn wait_for_announced(&self, scope: Option<u64>, announced: u64) {
+        let mut applied = self.applied.watch();
         tokio::select! {
             // Waiting cannot fail, because the sender lives as long as `self`.
             _ = applied.wait_for(|applied| *applied >= announced) => {}
-            () = self.pending.wait_for_index(tenant.unwrap_or_default(), announced),
-                if tenant.is_some() => {}
+            () = self.pending.wait_for_index(scope.unwrap_or_default(), announced),
+                if scope.is_some() => {}
         }
     }
 

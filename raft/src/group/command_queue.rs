@@ -3,7 +3,7 @@
 //! Entries are applied in order, so a command waits for all work that was proposed before it. Small
 //! and bulk commands therefore have separate queues and separate entries. Small ones go first, and
 //! while they keep arriving, only a few milliseconds of bulk work are in flight. Within each queue,
-//! tenants take turns by work. Under pressure, bulk commands wait first. They get their turn again
+//! flows take turns by work. Under pressure, bulk commands wait first. They get their turn again
 //! once small commands have done a comparable amount of work.
 //!
 //! An entry costs as much as several small commands. So a busy group holds small commands until its
@@ -15,10 +15,12 @@ use std::time::{Duration, Instant};
 
 use ranch_proto::limit::Limit;
 
+use super::fair_queue::{FairQueue, Flow};
 use super::flow_control::{BULK_BACKLOG_MAX, SMALL_BACKLOG_MAX};
 use super::pipeline::{Pipeline, REPORT_ROUND_TRIPS};
-use crate::admission::{FairQueue, Flow, work};
 
+/// Maximum work of a small command. All others are bulk commands.
+pub const SMALL_WORK_MAX: Duration = Duration::from_micros(270);
 /// Maximum entries of each class in flight to a near majority. At this limit, commands wait for the
 /// next entry.
 const IN_FLIGHT_MAX: usize = 4;
@@ -33,16 +35,15 @@ const HOLD_TIME_MAX: Duration = Duration::from_millis(120);
 const EXTENSION_MAX: Duration = Duration::from_millis(8);
 /// Minimum duration of an entry that extends the hold. After a faster one, the machines keep up.
 const SLOW_ENTRY_MIN: Duration = Duration::from_millis(2);
-/// Small commands that one tenant must send before another tenant's command may end a hold. This
+/// Small commands that one flow must send before another flow's command may end a hold. This
 /// limits the additional entries.
 const COMMANDS_PER_RELEASE: u32 = 16;
 /// Maximum number of these commands that count.
 const LOUD_COMMANDS_MAX: u32 = 8 * COMMANDS_PER_RELEASE;
 /// Maximum number of commands in one entry.
 const COMMANDS_MAX: usize = 256;
-/// An entry with this much work gets no further command. This work corresponds to less than 512
-/// KiB, and a shard's commands are not larger than that either, so its entries do not exceed 1 MiB.
-const ENTRY_WORK_TARGET: Duration = Duration::from_millis(8);
+/// An entry with this much work gets no further command.
+pub const ENTRY_WORK_TARGET: Duration = Duration::from_millis(8);
 /// Number of entries over which a burst for a distant majority is spread, and their minimum work.
 /// If all clients shared one entry, a slow uplink would be idle while they wait for their replies.
 const SPREAD_ENTRIES: usize = 4;
@@ -63,7 +64,7 @@ pub(super) enum Class {
 
 impl Class {
     pub(super) fn of(work: Duration) -> Self {
-        if work > work::SMALL_MAX { Self::Bulk } else { Self::Small }
+        if work > SMALL_WORK_MAX { Self::Bulk } else { Self::Small }
     }
 }
 
@@ -152,7 +153,7 @@ impl<T> CommandQueue<T> {
         waiting.push(flow, work, 1, (work, command)).map_err(|(_, command)| command)
     }
 
-    /// Counts a client's small command. Ends the hold if another tenant sends nearly all of them,
+    /// Counts a client's small command. Ends the hold if another flow sends nearly all of them,
     /// and so gains from it alone.
     pub(super) fn release_if_quiet(&mut self, flow: Flow) {
         if self.pipeline.is_distant() {
@@ -280,7 +281,7 @@ impl<T> CommandQueue<T> {
         }
     }
 
-    /// Removes the oldest commands of each tenant as long as `has_expired` is true for them.
+    /// Removes the oldest commands of each flow as long as `has_expired` is true for them.
     pub(super) fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
         let expired = [&mut self.small, &mut self.bulk]
             .map(|queue| queue.waiting.remove_expired(|(_, command)| has_expired(command)));
@@ -320,8 +321,6 @@ impl<T> CommandQueue<T> {
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::stage::COMMAND_BYTES_MAX;
-
     use super::*;
 
     const SMALL: Duration = Duration::from_micros(20);
@@ -342,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn small_commands_overtake_the_bulk_of_their_own_tenant() {
+    fn small_commands_overtake_the_bulk_of_their_own_flow() {
         let mut queue = queue_of(&[BULK, BULK, SMALL, BULK, SMALL]);
         assert_eq!(entries(&mut queue, Pressure::default()), [vec![2, 4], vec![0, 1], vec![3]]);
         assert!(queue.is_empty());
@@ -425,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_tenant_does_not_wait_for_the_batch_of_a_loud_one() {
+    fn a_quiet_flow_does_not_wait_for_the_batch_of_a_loud_one() {
         for (commands, is_held) in [(BUSY_COMMANDS, true), (COMMANDS_PER_RELEASE as usize, false)] {
             let mut queue = queue_of(&vec![SMALL; commands]);
             (0..commands).for_each(|_| queue.release_if_quiet(Flow::new("t", 1)));
@@ -482,7 +481,7 @@ mod tests {
 
     #[test]
     fn small_commands_do_not_starve_bulk_ones() {
-        let mut queue = queue_of(&[[BULK; 100], [work::SMALL_MAX; 100]].concat());
+        let mut queue = queue_of(&[[BULK; 100], [SMALL_WORK_MAX; 100]].concat());
         let pressure = Pressure { backlog: BULK_BACKLOG_MAX * 2, is_stall_near: true };
         let mut classes = Vec::new();
         while let Some(class) = queue.next_class(pressure) {
@@ -498,16 +497,17 @@ mod tests {
     fn entries_stay_within_their_limits() {
         let mut queue = CommandQueue::new(10_000, Pipeline::new(Instant::now()), |_| false);
         let mut left = 0;
-        for size in [1, 3_000, 16_000, 500_000, COMMAND_BYTES_MAX as u64] {
+        for work in [10, 56, 260, 7_800, 8_200].map(Duration::from_micros) {
             for number in 0..1_000 {
                 let flow = Flow::new(&(number % 7).to_string(), 1);
-                queue.push(flow, work::of_write(1, size), size).unwrap();
+                queue.push(flow, work, work).unwrap();
             }
             left += 1_000;
         }
         while let Some(class) = queue.next_class(Pressure::default()) {
             let (entry, cost) = queue.take_entry(class);
-            assert!(entry.len() <= COMMANDS_MAX && entry.iter().sum::<u64>() < 1 << 20);
+            let before_last: Duration = entry.iter().rev().skip(1).sum();
+            assert!(entry.len() <= COMMANDS_MAX && before_last < ENTRY_WORK_TARGET);
             left -= entry.len();
             queue.complete(cost);
         }

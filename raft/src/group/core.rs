@@ -1,5 +1,4 @@
-//! The part of a replica that shards and the meta group share: the openraft handle, the read
-//! barrier, membership changes and status.
+//! A running replica: the openraft handle, the read barrier, membership changes and status.
 //!
 //! A group's health depends on the last acknowledgement by a majority, not on the leader's view of
 //! its own role.
@@ -19,24 +18,27 @@ use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ForwardToLeader, InitializeError, RaftError};
 use openraft::storage::RaftLogStorage as _;
-use openraft::{EmptyNode, Raft, RaftMetrics, RaftNetworkFactory, ReadPolicy, ServerState};
+use openraft::{EmptyNode, Raft, RaftMetrics, ReadPolicy, ServerState};
 use parking_lot::Mutex;
 use ranch_proto::schema::{ApplyProgress, Confirmation, GroupStatus, ReplicaProgress};
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
-use ranch_store::{Progress, SnapshotHandle, StateMachine};
 
+pub use self::restart::next_era;
+pub(super) use self::submit::WriteResult;
 use super::apply_lag::ApplyLag;
-use super::barrier::{Barrier, Followers, Leadership};
+use super::barrier::{Barrier, Leadership};
 use super::distances::Distances;
 use super::election_timer::ElectionTimer;
 use super::heartbeats::SLEEP_LEASES;
-use super::members::Members;
-use super::options::GroupOptions;
-use super::pending_proposals::{PendingProposals, tenant_hash};
+use super::members::{Members, Network};
+use super::options::CoreOptions;
+use super::pending_proposals::{PendingProposals, scope_hash};
 use super::readiness::FailedTransfers;
 use super::retention::{Retention, RetentionLimits, first_index, replicated_to_all};
+use crate::applied_position::AppliedPosition;
 use crate::log::{GroupLog, GroupLogReader, LatestVote};
 use crate::state_adapter::StateAdapter;
+use crate::state_machine::StateMachine;
 use crate::types::TypeConfig;
 
 /// Minimum number of entries to purge before a learner is added. If the log is shorter, a new
@@ -44,7 +46,7 @@ use crate::types::TypeConfig;
 const LEARNER_PURGE_MIN: u64 = 64;
 
 /// The openraft handle of a group.
-pub type RaftHandle = Raft<TypeConfig, StateAdapter>;
+pub type RaftHandle<M> = Raft<TypeConfig, StateAdapter<M>>;
 
 /// Why a group cannot run or change its members.
 #[derive(Debug, thiserror::Error)]
@@ -57,23 +59,29 @@ pub enum GroupError {
     Members { group: GroupId, detail: String },
 }
 
-/// A running replica. Cheap to clone.
-#[derive(Clone)]
-pub struct GroupCore(Arc<Parts>);
+/// A running replica of the state machine `M`. Cheap to clone.
+pub struct Core<M: StateMachine>(Arc<Parts<M>>);
 
-impl Deref for GroupCore {
-    type Target = Parts;
+impl<M: StateMachine> Clone for Core<M> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
 
-    fn deref(&self) -> &Parts {
+impl<M: StateMachine> Deref for Core<M> {
+    type Target = Parts<M>;
+
+    fn deref(&self) -> &Parts<M> {
         &self.0
     }
 }
 
-/// What the clones of a [`GroupCore`] share. Each Raft message takes a clone.
-pub struct Parts {
+/// What the clones of a [`Core`] share. Each Raft message takes a clone.
+pub struct Parts<M: StateMachine> {
     group: GroupId,
     replica: ReplicaId,
-    raft: RaftHandle,
+    may_sleep: bool,
+    raft: RaftHandle<M>,
     /// For checks of each request. `RaftHandle::metrics` would clone a receiver each time.
     watched_metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
     latest_vote: LatestVote,
@@ -84,43 +92,40 @@ pub struct Parts {
     apply_lag: Mutex<ApplyLag>,
     failed_transfers: FailedTransfers,
     log: GroupLogReader,
-    progress: Arc<Progress>,
+    applied: Arc<AppliedPosition>,
     members: Arc<dyn Members>,
     /// Closed while a snapshot is installed.
     append_gate: tokio::sync::RwLock<()>,
 }
 
-impl GroupCore {
-    /// Builds the replica from its stores. It is idle until [`GroupCore::run`] is called.
+impl<M: StateMachine> Core<M> {
+    /// Builds the replica from its stores. It is idle until [`Core::run`] is called.
     ///
     /// # Errors
     /// When the stores cannot be read.
-    pub async fn build<N>(
-        options: &GroupOptions,
+    pub async fn build(
+        options: &CoreOptions,
         mut log: GroupLog,
-        machine: StateMachine,
-        network: N,
-    ) -> Result<Self, GroupError>
-    where
-        N: RaftNetworkFactory<TypeConfig> + Followers + Members,
-        N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
-    {
-        let GroupOptions { group, replica, .. } = *options;
+        machine: M,
+        network: impl Network<M>,
+    ) -> Result<Self, GroupError> {
+        let CoreOptions { group, replica, may_sleep, .. } = *options;
         let config = Arc::clone(&options.config);
         let latest_vote = log.latest_vote();
         let followers = network.clone();
-        let progress = Arc::clone(machine.progress());
+        let applied = Arc::clone(machine.position());
         let reader = log.get_log_reader().await;
         let state = StateAdapter { machine, log: reader.clone() };
         let built = Raft::build(replica.0, config, network, log, state).await;
         let raft = built.map_err(|fatal| GroupError::Fatal { group, detail: fatal.to_string() })?;
         let pending = Arc::<PendingProposals>::default();
         let members: Arc<dyn Members> = Arc::new(followers.clone());
-        let leadership = Leadership::new(options, &raft, &latest_vote, &pending, &members);
-        let barrier = Barrier::start(group, leadership, followers, Arc::clone(&progress));
+        let leadership = Leadership::new(options, raft.metrics(), &latest_vote, &pending, &members);
+        let barrier = Barrier::start(group, leadership, followers, Arc::clone(&applied));
         Ok(Self(Arc::new(Parts {
             group,
             replica,
+            may_sleep,
             watched_metrics: raft.metrics(),
             raft,
             latest_vote,
@@ -131,7 +136,7 @@ impl GroupCore {
             apply_lag: Mutex::default(),
             failed_transfers: FailedTransfers::default(),
             log: reader,
-            progress,
+            applied,
             members,
             append_gate: tokio::sync::RwLock::default(),
         })))
@@ -155,7 +160,7 @@ impl GroupCore {
 
     /// openraft's handle, for the node's network services.
     #[must_use]
-    pub fn raft(&self) -> &RaftHandle {
+    pub fn raft(&self) -> &RaftHandle<M> {
         &self.raft
     }
 
@@ -204,7 +209,8 @@ impl GroupCore {
 
     /// Whether a leader has connections to a majority of the voters, without which it cannot commit
     /// entries. Always `true` for other replicas, whose proposals fail with `NotLeader`.
-    pub(super) fn is_connected_to_majority(&self) -> bool {
+    #[must_use]
+    pub fn is_connected_to_majority(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
@@ -222,9 +228,9 @@ impl GroupCore {
     #[must_use]
     pub fn apply_progress(&self) -> ApplyProgress {
         let committed = self.raft.metrics().borrow_watched().local_committed;
-        // Reads the state machine's progress, because openraft's metrics advance only after all
+        // Reads the state machine's position, because openraft's metrics advance only after all
         // entries that were committed together.
-        let applied = self.progress.applied();
+        let applied = self.applied.index();
         let unapplied = committed.map_or(0, |id| id.index.saturating_sub(applied));
         ApplyProgress { applied, unapplied }
     }
@@ -273,21 +279,21 @@ impl GroupCore {
         self.barrier.wait(None, None).await
     }
 
-    /// As [`GroupCore::read_barrier`], for the writes of one tenant. The empty id stands for all.
-    /// If a `confirmation` names enough voters, no follower is asked.
-    pub async fn tenant_read_barrier(
+    /// As [`Core::read_barrier`], for the writes of one [scope](super::Batching::scope). The empty
+    /// scope stands for all. If a `confirmation` names enough voters, no follower is asked.
+    pub async fn scoped_read_barrier(
         &self,
-        tenant: &str,
+        scope: &str,
         confirmation: Option<&Confirmation>,
     ) -> Result<(), ShardError> {
-        self.barrier.wait((!tenant.is_empty()).then(|| tenant_hash(tenant)), confirmation).await
+        self.barrier.wait((!scope.is_empty()).then(|| scope_hash(scope)), confirmation).await
     }
 
     /// Confirms leadership by votes and by heartbeats, and applies all committed entries. Unlike
-    /// [`GroupCore::read_barrier`], this does not wait for writes with an unknown outcome.
+    /// [`Core::read_barrier`], this does not wait for writes with an unknown outcome.
     ///
     /// # Errors
-    /// As [`GroupCore::read_barrier`].
+    /// As [`Core::read_barrier`].
     pub async fn confirm_leadership(&self) -> Result<(), ShardError> {
         self.wake().await;
         // Callers go on to wait for this leader's entries, so its appends must get through too.
@@ -381,7 +387,7 @@ impl GroupCore {
         GroupError::Members { group: self.group, detail: error.to_string() }
     }
 
-    /// Waits until this replica stops without [`GroupCore::shutdown`], and returns the error that
+    /// Waits until this replica stops without [`Core::shutdown`], and returns the error that
     /// caused it.
     pub async fn stopped(&self) -> String {
         // The vote changes rarely, and its channel ends with openraft's core.

@@ -16,20 +16,22 @@ use xxhash_rust::xxh3::xxh3_64;
 /// of the queue, and many flows together still leave space for another flow.
 const SHARE_OF_FREE: u64 = 4;
 
-/// Requests that keep their order and have one share: usually those of a tenant.
+/// Requests that keep their order and have one share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Flow {
-    pub(crate) id: u64,
-    pub(super) weight: u32,
+pub struct Flow {
+    pub id: u64,
+    pub weight: u32,
 }
 
 impl Flow {
-    pub(crate) fn new(tenant: &str, weight: u32) -> Self {
-        Self { id: xxh3_64(tenant.as_bytes()), weight: weight.max(1) }
+    /// The flow with this name. Its share is proportional to its `weight`.
+    pub fn new(name: &str, weight: u32) -> Self {
+        Self { id: xxh3_64(name.as_bytes()), weight: weight.max(1) }
     }
 
-    /// A second flow of the same tenant, whose requests do not wait behind this flow's requests.
-    pub(crate) fn sibling(self) -> Self {
+    /// A second flow with the same weight, whose requests do not wait behind this flow's requests.
+    #[must_use]
+    pub fn sibling(self) -> Self {
         Self { id: !self.id, ..self }
     }
 
@@ -57,7 +59,7 @@ struct Lane<T> {
 
 /// Items of several flows.
 #[derive(Debug)]
-pub(crate) struct FairQueue<T> {
+pub struct FairQueue<T> {
     /// An empty lane is kept until the virtual time reaches its start, so that a flow with one item
     /// at a time is also charged for its items.
     lanes: FxHashMap<u64, Lane<T>>,
@@ -70,22 +72,22 @@ pub(crate) struct FairQueue<T> {
 
 impl<T> FairQueue<T> {
     /// A queue with this much space, in any unit.
-    pub(crate) fn new(size_max: u64) -> Self {
+    pub fn new(size_max: u64) -> Self {
         Self { lanes: FxHashMap::default(), order: BTreeSet::new(), now: 0, size: 0, size_max }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.size == 0
     }
 
     /// The space that all items occupy.
-    pub(crate) fn size(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         self.size
     }
 
     /// Adds an item that occupies `size`, or returns it if its flow has used up its share of the
     /// space.
-    pub(crate) fn push(&mut self, flow: Flow, work: Duration, size: u64, item: T) -> Result<(), T> {
+    pub fn push(&mut self, flow: Flow, work: Duration, size: u64, item: T) -> Result<(), T> {
         let occupied = self.lanes.get(&flow.id).map_or(0, |lane| lane.size);
         if occupied >= self.size_max.saturating_sub(self.size) * SHARE_OF_FREE {
             return Err(item);
@@ -95,7 +97,7 @@ impl<T> FairQueue<T> {
     }
 
     /// Adds an item even if there is no space for it.
-    pub(crate) fn force_push(&mut self, flow: Flow, work: Duration, size: u64, item: T) {
+    pub fn force_push(&mut self, flow: Flow, work: Duration, size: u64, item: T) {
         let size = size.max(1);
         self.size += size;
         let lane = self.lane(flow);
@@ -104,12 +106,12 @@ impl<T> FairQueue<T> {
     }
 
     /// Removes the next item.
-    pub(crate) fn pop(&mut self) -> Option<T> {
+    pub fn pop(&mut self) -> Option<T> {
         self.pop_of(|_| true)
     }
 
     /// Removes the next item of the flows for whose ids `may_start` is true.
-    pub(crate) fn pop_of(&mut self, may_start: impl Fn(u64) -> bool) -> Option<T> {
+    pub fn pop_of(&mut self, may_start: impl Fn(u64) -> bool) -> Option<T> {
         loop {
             let (start, id) = *self.order.iter().find(|(_, id)| may_start(*id))?;
             self.order.remove(&(start, id));
@@ -129,7 +131,7 @@ impl<T> FairQueue<T> {
     }
 
     /// Delays the next items of a flow, because an earlier item took longer than estimated.
-    pub(crate) fn charge(&mut self, flow: Flow, work: Duration) {
+    pub fn charge(&mut self, flow: Flow, work: Duration) {
         let lane = self.lane(flow);
         let before = lane.start;
         let after = before + flow.time_for(work);
@@ -139,7 +141,7 @@ impl<T> FairQueue<T> {
     }
 
     /// Removes the first item of a flow for which `is_wanted` is true. The flow is not charged.
-    pub(crate) fn remove(&mut self, flow: Flow, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
+    pub fn remove(&mut self, flow: Flow, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
         let lane = self.lanes.get_mut(&flow.id)?;
         let position = lane.items.iter().position(|queued| is_wanted(&queued.item))?;
         let queued = lane.items.remove(position)?;
@@ -149,7 +151,7 @@ impl<T> FairQueue<T> {
     }
 
     /// Removes the items at the head of each flow for which `has_expired` is true.
-    pub(crate) fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
+    pub fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
         let mut expired = Vec::new();
         for lane in self.lanes.values_mut() {
             while let Some(queued) = lane.items.pop_front_if(|queued| has_expired(&queued.item)) {

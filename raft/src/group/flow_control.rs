@@ -121,7 +121,7 @@ impl Backlogs {
     }
 
     /// The factor by which bulk writes must slow down, if any follower recovers.
-    pub(super) fn slowdown(&self, now: Instant) -> Option<u32> {
+    pub fn slowdown(&self, now: Instant) -> Option<u32> {
         self.0.lock().followers.values().filter_map(|it| it.recovery.slowdown(now)).max()
     }
 

@@ -1,11 +1,25 @@
-//! What a replica's network knows about the other members of its group.
+//! A replica's network, and what it knows about the other members of the group.
 
 use std::time::Duration;
 
+use openraft::RaftNetworkFactory;
+use openraft::network::NetSnapshot;
 use ranch_proto::ReplicaId;
 
+use super::barrier::Followers;
 use super::flow_control::Backlogs;
 use super::heartbeats::Heartbeats;
+use crate::state_machine::StateMachine;
+use crate::types::TypeConfig;
+
+/// All that a replica of `M` needs from its network: openraft's messages, the confirmation of reads,
+/// and knowledge of the members.
+pub trait Network<M: StateMachine>:
+    RaftNetworkFactory<TypeConfig, Network: NetSnapshot<TypeConfig, SnapshotData = M::SnapshotData>>
+    + Followers
+    + Members
+{
+}
 
 /// The other replicas of a group, as the network sees them.
 pub trait Members: Send + Sync + 'static {

@@ -4,11 +4,7 @@ use std::sync::Arc;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 use ranch_platform::node_ranking::NodeRanking;
-use ranch_proto::tenant_load::TenantLoad;
-use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{GroupId, ReplicaId};
-
-use crate::admission::Admission;
 
 /// Timeouts of Raft, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -23,21 +19,14 @@ pub struct Timers {
 
 /// Options of one replica.
 #[derive(Clone, Debug)]
-pub struct GroupOptions {
+pub struct CoreOptions {
     pub group: GroupId,
     /// This node's replica of the group.
     pub replica: ReplicaId,
     /// openraft's configuration, made by [`config`].
     pub config: Arc<Config>,
-    /// Maximum number of small commands that wait to be proposed. A tenant that has used up its
-    /// share of them gets `Overloaded`.
-    pub queue: usize,
-    /// The queues that the groups of the node share.
-    pub admission: Arc<Admission>,
-    /// The cluster version, which decides the format of new entries.
-    pub version: ClusterVersion,
-    /// The node's counters of work, waiting time and rejections.
-    pub tenant_load: TenantLoad,
+    /// Whether the group sends fewer heartbeats while it is idle. See decision 027.
+    pub may_sleep: bool,
     /// Which followers are asked first before a read. Shared by all groups of the node.
     pub ranking: NodeRanking,
 }
@@ -45,8 +34,8 @@ pub struct GroupOptions {
 /// openraft's configuration, the same for all groups of a node.
 ///
 /// These parts of openraft are not used:
-/// - Snapshots: the state store's flush triggers them.
-/// - Log purges: see [`GroupCore::purge`](super::GroupCore::purge).
+/// - Snapshots: the node triggers them when the state is durable.
+/// - Log purges: see [`Core::purge`](super::Core::purge).
 /// - Heartbeats: the node sends those of all groups at once, so that they share messages.
 /// - The delay between attempts to reach a replica: the network implementation decides it.
 ///

@@ -4,7 +4,7 @@
 //! in the leader's log, and be committed as soon as a majority is available again. So a read waits
 //! for the pending entries whose writers may have been answered. It also waits for the entries that
 //! a follower may already have shown to a stale read. In both cases, only entries of the read's
-//! tenant count.
+//! scope count.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,18 +16,18 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::types::LeaderId;
 
 /// Time after which reads wait for an entry although it has not expired. Its client may have lost
-/// its connection, or have a shorter timeout than the router.
+/// its connection, or have a shorter timeout than its deadline says.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
-/// The hash by which a read is matched with the pending commands of its tenant.
-pub(super) fn tenant_hash(tenant: &str) -> u64 {
-    xxh3_64(tenant.as_bytes())
+/// The hash by which a read is matched with the pending commands of its scope.
+pub(super) fn scope_hash(scope: &str) -> u64 {
+    xxh3_64(scope.as_bytes())
 }
 
 /// A command of a pending entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingWrite {
-    pub(super) tenant_hash: u64,
+    pub(super) scope_hash: u64,
     /// The earliest moment at which the client may be told that the outcome is unknown.
     pub(super) expires: Instant,
 }
@@ -95,24 +95,24 @@ impl PendingProposals {
     }
 
     /// Waits for the writes whose clients may have had an answer when a read `arrived`. Without a
-    /// `tenant` hash, the writes of all tenants count.
-    pub(super) async fn wait_for_overdue(&self, tenant: Option<u64>, arrived: Instant) {
-        self.wait_for(tenant, |entry, write| entry.overdue.min(write.expires) <= arrived).await;
+    /// `scope` hash, the writes of all scopes count.
+    pub(super) async fn wait_for_overdue(&self, scope: Option<u64>, arrived: Instant) {
+        self.wait_for(scope, |entry, write| entry.overdue.min(write.expires) <= arrived).await;
     }
 
-    /// Waits for the entries of a tenant that may have an index up to `index`.
-    pub(super) async fn wait_for_index(&self, tenant: u64, index: u64) {
-        self.wait_for(Some(tenant), |entry, _| entry.index_min <= index).await;
+    /// Waits for the entries of a scope that may have an index up to `index`.
+    pub(super) async fn wait_for_index(&self, scope: u64, index: u64) {
+        self.wait_for(Some(scope), |entry, _| entry.index_min <= index).await;
     }
 
     async fn wait_for(
         &self,
-        tenant: Option<u64>,
+        scope: Option<u64>,
         is_awaited: impl Fn(&PendingEntry, &PendingWrite) -> bool,
     ) {
         let blocks = |entry: &PendingEntry| {
             let is_in_scope =
-                |write: &&PendingWrite| tenant.is_none_or(|tenant| tenant == write.tenant_hash);
+                |write: &&PendingWrite| scope.is_none_or(|scope| scope == write.scope_hash);
             entry.writes.iter().filter(is_in_scope).any(|write| is_awaited(entry, write))
         };
         // Waiting cannot fail, because the sender lives as long as `self`.
@@ -136,9 +136,9 @@ mod tests {
 
     const SOON: Duration = Duration::from_millis(900);
 
-    /// Adds an entry of tenant 7 at index 10 or later.
+    /// Adds an entry of scope 7 at index 10 or later.
     fn add(pending: &Arc<PendingProposals>, expires: Instant) -> Option<PendingProposal> {
-        pending.add(LeaderId::new(1, 1), 10, vec![PendingWrite { tenant_hash: 7, expires }])
+        pending.add(LeaderId::new(1, 1), 10, vec![PendingWrite { scope_hash: 7, expires }])
     }
 
     fn waits(wait: impl Future<Output = ()>) -> bool {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn read_waits_for_expired_writes_of_its_tenant() {
+    async fn read_waits_for_expired_writes_of_its_scope() {
         let (pending, now) = (Arc::default(), Instant::now());
         assert!(add(&pending, now).is_none(), "an expired write is not proposed");
         let proposal = add(&pending, now + SOON).unwrap();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn read_waits_for_announced_entries_of_its_tenant() {
+    async fn read_waits_for_announced_entries_of_its_scope() {
         let pending = Arc::default();
         let _proposal = add(&pending, Instant::now() + SOON).unwrap();
         assert!(waits(pending.wait_for_index(7, 10)));

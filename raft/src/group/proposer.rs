@@ -1,8 +1,7 @@
 //! Packs the commands that wait for a group into as few log entries as possible.
 //!
 //! Under load, few entries are in flight and each has many commands. They share the cost of an
-//! entry: encoding, hashing, openraft's bookkeeping, and one row for the request ids. A bulk
-//! command first waits for its tenant's turn on the node ([`crate::admission`]), and
+//! entry: encoding, hashing, and the bookkeeping of openraft and of the state machine.
 //! [`super::command_queue`] decides which commands are next.
 //!
 //! A command is proposed only while its client still waits and a majority is connected. After that,
@@ -12,29 +11,25 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use openraft::raft::ClientWriteResponse;
+use futures_util::{StreamExt as _, TryFutureExt as _};
 use ranch_platform::host;
-use ranch_platform::round_trip::{is_distant, stretch};
-use ranch_proto::tenant_load::TenantLoad;
-use ranch_proto::timeline::{self, Phase, SharedTimeline};
-use ranch_proto::versions::ClusterVersion;
-use ranch_proto::{GroupId, ShardError};
-use ranch_store::ApplyResult;
+use ranch_platform::round_trip::stretch;
+use ranch_proto::timeline::{Phase, SharedTimeline};
+use ranch_proto::{GroupId, ReplicaId, ShardError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::MissedTickBehavior;
 
-use super::command_queue::{Class, CommandQueue, EntryCost, Pressure};
-use super::core::GroupCore;
-use super::options::GroupOptions;
-use super::pending_proposals::{PendingWrite, tenant_hash};
+use super::batching::{Batching, QueuedCommand};
+use super::command_queue::{CommandQueue, EntryCost, Pressure};
+use super::core::{Core, WriteResult};
+use super::pending_proposals::{PendingWrite, scope_hash};
 use super::pipeline::Pipeline;
 use super::proposal_pause::ProposalPause;
+use super::readiness::Urgency;
 use super::retries::{Caller, Retries};
-use crate::admission::{Admission, Brake, Flow, TURN_TIMEOUT, work};
-use crate::types::{Proposal, TypeConfig};
+use super::transfer_leadership::{TransferError, transfer_leadership};
+use crate::types::Proposal;
 
 /// Interval at which a group with waiting bulk commands or a backlog checks its pressure.
 const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);
@@ -43,220 +38,50 @@ const PRESSURE_INTERVAL: Duration = Duration::from_millis(5);
 const POLLED_BACKLOG_MIN: Duration = Duration::from_millis(16);
 /// Maximum step back of the clock during which stamps stand still, in milliseconds.
 const STAMP_HELD_MS_MAX: u64 = 60_000;
-/// Maximum time that a command without a deadline waits.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
-/// time that the command has. A later proposal would probably end with an unknown outcome.
-const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
-/// With a distant majority, a turn ends this multiple of a command's work after its proposal. The
-/// command then only travels. It is processed twice: when it leaves, and when it is applied.
-const TURN_FACTOR: u32 = 2;
 
-/// Encodes the entries of a state machine, and decodes their results.
-pub(super) trait EntryCodec: Send + Sync + 'static {
-    /// A command of the state machine.
-    type Command: Send + 'static;
-    /// Result of applying a command.
-    type Outcome: Clone + Send + 'static;
-
-    /// Maximum size of a command in bytes.
-    const COMMAND_BYTES_MAX: usize;
-
-    /// Approximate size of a command within an entry, in bytes.
-    fn size(command: &Self::Command) -> usize;
-    /// Whether a command continues an accepted one. It may exceed the maximum size.
-    fn is_continuation(_command: &Self::Command) -> bool {
-        false
-    }
-    /// Whether a command ends its entry, because its successor reads what it has written.
-    fn ends_entry(_command: &Self::Command) -> bool {
-        false
-    }
-    /// Whether a command is part of a transfer, so that it announces no further small commands.
-    fn is_transfer(_command: &Self::Command) -> bool {
-        false
-    }
-    /// Whether a command deletes expired scrolls.
-    fn is_expiry(_command: &Self::Command) -> bool {
-        false
-    }
-    /// Whether a command begins or continues a job.
-    fn is_of_job(_command: &Self::Command) -> bool {
-        false
-    }
-    /// Whether other requests may be waiting for a command, so that a [`Brake`] must not delay it.
-    fn is_awaited(_command: &Self::Command) -> bool {
-        false
-    }
-    /// Estimated time that a node works on a command.
-    fn work(command: &Self::Command) -> Duration;
-    /// A value that only retries of this command share.
-    fn retry_id(command: &Self::Command) -> Option<u128>;
-    /// The tenant that is charged for a command; empty for commands of the cluster itself.
-    fn tenant(command: &Self::Command) -> &str;
-    /// Encodes an entry with these commands for the given cluster version.
-    fn encode(&self, version: u32, stamp_ms: u64, commands: Vec<Self::Command>) -> Bytes;
-    /// The results of an entry's commands, or `None` if they come from another state machine.
-    fn outcomes(applied: ApplyResult) -> Option<Vec<Self::Outcome>>;
-}
-
-struct QueuedCommand<C: EntryCodec> {
-    /// Boxed, because the command moves through several queues.
-    command: Box<C::Command>,
-    flow: Flow,
-    work: Duration,
-    arrived: Instant,
-    /// The command must be proposed before this time, or not at all.
-    propose_before: Instant,
-    /// The command may exceed the length of the queue.
-    ignores_limit: bool,
-    /// Dropped when the command leaves the queue.
-    leaves: Option<oneshot::Sender<()>>,
-    timeline: Option<SharedTimeline>,
-}
-
-impl<C: EntryCodec> QueuedCommand<C> {
-    /// Whether a client waits for this small command, and will probably send more of them.
-    fn is_interactive(&self) -> bool {
-        Class::of(self.work) == Class::Small
-            && !C::tenant(&self.command).is_empty()
-            && !C::is_transfer(&self.command)
-    }
-
-    fn is_tenants_bulk(&self) -> bool {
-        Class::of(self.work) == Class::Bulk && !C::tenant(&self.command).is_empty()
-    }
-
-    /// Whether the command has waited so long that it should be rejected, and wait in its router
-    /// instead.
-    fn is_overdue(&self, round_trip: Duration, now: Instant) -> bool {
-        self.is_tenants_bulk() && now - self.arrived > stretch(TURN_TIMEOUT, round_trip)
-    }
-}
-
-/// Handle to the task that proposes a group's commands. The task ends with the last handle.
-pub(super) struct Proposer<C: EntryCodec> {
-    queue: mpsc::Sender<Submission<C>>,
-    admission: Arc<Admission>,
-    brake: Arc<Brake>,
-    core: GroupCore,
+/// Handle to the task that proposes a group's commands. The task ends with the handle.
+pub struct Proposer<B: Batching> {
+    queue: mpsc::Sender<Submission<B>>,
+    core: Core<B::Machine>,
     pause: Arc<ProposalPause>,
 }
 
-impl<C: EntryCodec> Clone for Proposer<C> {
-    fn clone(&self) -> Self {
-        Self {
-            queue: self.queue.clone(),
-            admission: Arc::clone(&self.admission),
-            brake: Arc::clone(&self.brake),
-            core: self.core.clone(),
-            pause: Arc::clone(&self.pause),
-        }
-    }
-}
-
-impl<C: EntryCodec> Proposer<C> {
-    /// Starts the proposer of a group.
-    pub(super) fn start(options: &GroupOptions, core: &GroupCore, codec: C) -> Self {
-        let (queue, commands) = mpsc::channel(options.queue);
-        let admission = Arc::clone(&options.admission);
+impl<B: Batching> Proposer<B> {
+    /// Starts the proposer of a group, with room for `queue_max` small commands and as many bulk
+    /// commands. Groups with the same `first_tick` send to a distant majority at the same moments.
+    pub fn start(
+        core: &Core<B::Machine>,
+        batching: B,
+        queue_max: usize,
+        first_tick: Instant,
+    ) -> Self {
+        let (queue, commands) = mpsc::channel(queue_max);
         let pause = ProposalPause::new();
-        let pipeline = Pipeline::new(admission.started);
-        let ends_entry =
-            |(queued, _): &(QueuedCommand<C>, Caller<Reply<C>>)| C::ends_entry(&queued.command);
+        let ends_entry = |(queued, _): &Waiting<B>| B::ends_entry(&queued.command);
         let batcher = Batcher {
-            codec,
+            batching,
             core: core.clone(),
-            version: options.version.clone(),
             stamp_ms: 0,
-            admission: Arc::clone(&admission),
-            load: options.tenant_load.clone(),
-            waiting: CommandQueue::new(options.queue, pipeline, ends_entry),
+            waiting: CommandQueue::new(queue_max, Pipeline::new(first_tick), ends_entry),
             pressure: Pressure::default(),
             retries: Retries::new(),
             in_flight: FuturesUnordered::new(),
             pause: Arc::clone(&pause),
         };
         tokio::spawn(batcher.run(commands));
-        Self { queue, admission, brake: Arc::default(), core: core.clone(), pause }
+        Self { queue, core: core.clone(), pause }
     }
 
-    /// Pauses the proposals of this group.
-    pub(super) fn pause(&self) -> &ProposalPause {
-        &self.pause
-    }
-
-    /// Proposes a command of a tenant with this `weight`, and waits until it is applied here. The
-    /// client gets an answer by the `deadline` at the latest, so the command is not proposed later.
-    pub(super) async fn propose(
+    /// Queues a command. The returned future resolves when the command is applied here.
+    ///
+    /// # Errors
+    /// After any error except [`ShardError::Unknown`], the command has no effect.
+    pub async fn enqueue(
         &self,
-        command: C::Command,
-        weight: u32,
-        deadline: Option<Instant>,
-    ) -> Result<C::Outcome, ShardError> {
-        let command = Box::new(command);
-        let size = C::size(&command);
-        if size > C::COMMAND_BYTES_MAX && !C::is_continuation(&command) {
-            let detail = format!("a command of {size} bytes is too large for a log entry");
-            return Err(ShardError::Invalid { detail });
-        }
-        let now = Instant::now();
-        let left =
-            deadline.map_or(DEFAULT_TIMEOUT, |deadline| deadline.saturating_duration_since(now));
-        let margin = stretch(DEADLINE_MARGIN, self.core.majority_round_trip_max());
-        let propose_before = now + left.saturating_sub(margin.min(left / 4));
-        let (tenant, work) = (Flow::new(C::tenant(&command), weight), C::work(&command));
-        let pace = if work > work::LIGHT_MAX { self.admission.pace(tenant) } else { None };
-        // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.
-        let flow = if work > work::LIGHT_MAX { tenant } else { tenant.sibling() };
-        // Locks must also end under overload (R17). An expiry without a deadline comes from the
-        // leader's own task, which has at most one in flight for each tenant.
-        let ignores_limit = deadline.is_none() && C::is_expiry(&command);
-        let mut queued = QueuedCommand {
-            command,
-            flow,
-            work,
-            arrived: now,
-            propose_before,
-            ignores_limit,
-            leaves: None,
-            timeline: timeline::current().inspect(|it| it.enter(Phase::Admission, now)),
-        };
-        if queued.is_interactive() {
-            self.admission.neighbours.record(tenant.id, now);
-        }
-        // Only a leader makes commands wait. Any other replica replies `NotLeader` immediately.
-        let is_bulk = queued.is_tenants_bulk() && self.core.is_leader();
-        let (is_of_job, is_awaited) =
-            (C::is_of_job(&queued.command), C::is_awaited(&queued.command));
-        // Moves and expiries never wait, so their debt would keep the tenant's own writes out.
-        let is_charged = is_bulk && (is_of_job || !is_awaited);
-        let slowdown = if is_charged { self.core.members().backlogs().slowdown(now) } else { None };
-        // A job leaves a long debt, for which its tenant's single commands need not wait.
-        let debtor = if is_of_job { tenant } else { tenant.sibling() };
-        let _memory = self.admission.reserve_memory(flow, size)?;
-        let paid = match slowdown {
-            Some(slowdown) if !is_awaited => {
-                Box::pin(self.brake.pass(debtor, work, slowdown, left)).await?;
-                queued.arrived = Instant::now();
-                work
-            }
-            _ => Duration::ZERO,
-        };
-        let began = queued.arrived;
-        let turn = if is_bulk {
-            Some(Box::pin(self.admission.writes.take(flow, work, pace)).await?)
-        } else {
-            None
-        };
-        let round_trip = self.core.majority_round_trip();
-        let leaving = (turn.is_some() && is_distant(round_trip)).then(|| {
-            let (leaves, leaving) = oneshot::channel();
-            queued.leaves = Some(leaves);
-            leaving
-        });
+        queued: QueuedCommand<B::Command>,
+    ) -> Result<impl Future<Output = Reply<B>> + use<B>, ShardError> {
         let (reply, outcome) = oneshot::channel();
-        let sent = if ignores_limit {
+        let sent = if queued.ignores_limit {
             Box::pin(self.queue.send((queued, reply))).await.map_err(Into::into)
         } else {
             self.queue.try_send((queued, reply))
@@ -265,19 +90,21 @@ impl<C: EntryCodec> Proposer<C> {
             mpsc::error::TrySendError::Full(_) => overloaded(self.core.group()),
             mpsc::error::TrySendError::Closed(_) => unavailable("the replica is stopping"),
         })?;
-        if let Some(leaving) = leaving {
-            // Always an error, because nothing is sent.
-            let _ = leaving.await;
-            Box::pin(tokio::time::sleep(round_trip.min(work * TURN_FACTOR))).await;
-            drop(turn);
-        }
-        let outcome = outcome.await.unwrap_or_else(|_| Err(unknown("the replica stopped")));
-        if let Some(slowdown) = slowdown.filter(|_| outcome.is_ok()) {
-            // A command that travels to a distant majority gives no replica any work.
-            let travel = if is_distant(round_trip) { round_trip } else { Duration::ZERO };
-            self.brake.settle(debtor, began + travel, paid, slowdown);
-        }
-        outcome
+        Ok(outcome.unwrap_or_else(|_| Err(unknown("the replica stopped"))))
+    }
+
+    /// Transfers leadership to the replica `to` if that is ready, and returns when it leads.
+    /// Commands that arrive meanwhile wait, or fail with [`ShardError::NotLeader`].
+    ///
+    /// `quiesce` waits for the caller's long operations. It runs only if `to` is ready, and its
+    /// result is kept until the end.
+    pub async fn transfer_leadership<Guard>(
+        &self,
+        quiesce: impl Future<Output = Guard>,
+        to: ReplicaId,
+        urgency: Urgency,
+    ) -> Result<(), TransferError> {
+        transfer_leadership(&self.core, &self.pause, quiesce, to, urgency).await
     }
 }
 
@@ -293,16 +120,16 @@ fn unknown(detail: &str) -> ShardError {
     ShardError::Unknown { detail: detail.to_owned() }
 }
 
-type Reply<C> = Result<<C as EntryCodec>::Outcome, ShardError>;
-type Submission<C> = (QueuedCommand<C>, oneshot::Sender<Reply<C>>);
-type Replies<C> = Vec<Caller<Reply<C>>>;
-type WriteResult = Result<ClientWriteResponse<TypeConfig>, ShardError>;
+type Reply<B> = Result<<B as Batching>::Outcome, ShardError>;
+type Submission<B> = (QueuedCommand<<B as Batching>::Command>, oneshot::Sender<Reply<B>>);
+type Waiting<B> = (QueuedCommand<<B as Batching>::Command>, Caller<Reply<B>>);
+type Replies<B> = Vec<Caller<Reply<B>>>;
 /// The result of an entry, with the senders that wait for it.
-type InFlightEntry<C> =
-    std::pin::Pin<Box<dyn Future<Output = (WriteResult, Replies<C>, EntryCost)> + Send>>;
+type InFlightEntry<B> =
+    std::pin::Pin<Box<dyn Future<Output = (WriteResult, Replies<B>, EntryCost)> + Send>>;
 
 /// The stamp of an entry. Stamps do not follow a small step back of the clock. They follow a large
-/// one, or they would stand still after a wrong clock was corrected, and no version would expire.
+/// one, or they would stand still after a wrong clock was corrected, and nothing would expire.
 fn stamp_after(previous_ms: u64, now_ms: u64) -> u64 {
     if previous_ms.saturating_sub(now_ms) > STAMP_HELD_MS_MAX {
         now_ms
@@ -320,23 +147,20 @@ async fn sleep_until(time: Option<Instant>) {
 }
 
 /// The proposer's task.
-struct Batcher<C: EntryCodec> {
-    codec: C,
-    core: GroupCore,
-    version: ClusterVersion,
+struct Batcher<B: Batching> {
+    batching: B,
+    core: Core<B::Machine>,
     /// Time of the last entry, in milliseconds.
     stamp_ms: u64,
-    admission: Arc<Admission>,
-    load: TenantLoad,
-    waiting: CommandQueue<(QueuedCommand<C>, Caller<Reply<C>>)>,
+    waiting: CommandQueue<Waiting<B>>,
     pressure: Pressure,
-    retries: Retries<Reply<C>>,
-    in_flight: FuturesUnordered<InFlightEntry<C>>,
+    retries: Retries<Reply<B>>,
+    in_flight: FuturesUnordered<InFlightEntry<B>>,
     pause: Arc<ProposalPause>,
 }
 
-impl<C: EntryCodec> Batcher<C> {
-    async fn run(mut self, mut commands: mpsc::Receiver<Submission<C>>) {
+impl<B: Batching> Batcher<B> {
+    async fn run(mut self, mut commands: mpsc::Receiver<Submission<B>>) {
         let mut ticks = tokio::time::interval(PRESSURE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -383,13 +207,13 @@ impl<C: EntryCodec> Batcher<C> {
         }
     }
 
-    fn enqueue_arrived(&mut self, commands: &mut mpsc::Receiver<Submission<C>>) {
+    fn enqueue_arrived(&mut self, commands: &mut mpsc::Receiver<Submission<B>>) {
         while let Ok(received) = commands.try_recv() {
             self.enqueue(received);
         }
     }
 
-    fn enqueue(&mut self, (queued, reply): Submission<C>) {
+    fn enqueue(&mut self, (queued, reply): Submission<B>) {
         // A leader without a majority rejects the retry, which can then find the next leader.
         let core = &self.core;
         let may_wait = || {
@@ -397,13 +221,13 @@ impl<C: EntryCodec> Batcher<C> {
                 && core.is_connected_to_majority()
                 && !core.members().heartbeats().is_muted()
         };
-        let Some(caller) = self.retries.add(C::retry_id(&queued.command), reply, may_wait) else {
+        let Some(caller) = self.retries.add(B::retry_id(&queued.command), reply, may_wait) else {
             if let Some(timeline) = queued.timeline {
                 timeline.enter(Phase::EarlierAttempt, queued.arrived);
             }
             return;
         };
-        if queued.is_interactive() {
+        if queued.is_interactive {
             self.waiting.expect_small(queued.arrived);
             self.waiting.release_if_quiet(queued.flow);
         }
@@ -431,7 +255,7 @@ impl<C: EntryCodec> Batcher<C> {
             backlog: self.update_backlog(),
             is_stall_near: self.waiting.has_bulk()
                 && self.core.is_leader()
-                && self.admission.is_stall_near(),
+                && self.batching.is_stall_near(),
         };
         if self.pressure.backlog >= POLLED_BACKLOG_MIN {
             // Fails only if the replica has stopped, which the next proposal reports.
@@ -439,7 +263,8 @@ impl<C: EntryCodec> Batcher<C> {
         }
         let (round_trip, now) = (self.core.majority_round_trip(), Instant::now());
         let expired = self.waiting.remove_expired(|(queued, _)| {
-            queued.is_overdue(round_trip, now) || queued.propose_before < now
+            let is_overdue = |patience| now - queued.arrived > stretch(patience, round_trip);
+            queued.patience.is_some_and(is_overdue) || queued.propose_before < now
         });
         let callers = expired.into_iter().map(|(_, caller)| caller).collect();
         self.fail(callers, &overloaded(self.core.group()));
@@ -463,12 +288,11 @@ impl<C: EntryCodec> Batcher<C> {
                 host::reached("a command expires in the queue");
                 self.fail(vec![reply], &unavailable("the command waited for too long"));
             } else {
-                let tenant = C::tenant(&queued.command);
-                if is_leader && !tenant.is_empty() {
-                    self.load.record(tenant, queued.work, now - queued.arrived);
+                if is_leader {
+                    self.batching.record_proposal(&queued, now - queued.arrived);
                 }
-                let expires = queued.propose_before;
-                writes.push(PendingWrite { tenant_hash: tenant_hash(tenant), expires });
+                let scope_hash = scope_hash(B::scope(&queued.command));
+                writes.push(PendingWrite { scope_hash, expires: queued.propose_before });
                 commands.push(*queued.command);
                 replies.push(reply);
                 timelines.extend(queued.timeline.inspect(|it| it.enter(Phase::Commit, now)));
@@ -484,15 +308,14 @@ impl<C: EntryCodec> Batcher<C> {
     /// Proposes one entry.
     async fn propose(
         &mut self,
-        commands: Vec<C::Command>,
+        commands: Vec<B::Command>,
         writes: Vec<PendingWrite>,
         timelines: Vec<SharedTimeline>,
-        replies: Replies<C>,
+        replies: Replies<B>,
         cost: EntryCost,
     ) {
-        let (version, stamp_ms) = (self.version.get(), self.next_stamp());
-        let codec = &self.codec;
-        let entry = move || Proposal(codec.encode(version, stamp_ms, commands));
+        let (stamp_ms, batching) = (self.next_stamp(), &self.batching);
+        let entry = move || Proposal(batching.encode(stamp_ms, commands));
         match self.core.submit(Box::new(entry), writes, timelines).await {
             Ok(applied) => {
                 self.in_flight.push(Box::pin(async move { (applied.await, replies, cost) }));
@@ -511,10 +334,10 @@ impl<C: EntryCodec> Batcher<C> {
     }
 
     /// Sends the results of an entry to the callers.
-    fn acknowledge_writes(&mut self, result: WriteResult, replies: Replies<C>) {
+    fn acknowledge_writes(&mut self, result: WriteResult, replies: Replies<B>) {
         let error = match result {
-            Ok(response) => match C::outcomes(response.data) {
-                Some(outcomes) if outcomes.len() == replies.len() => {
+            Ok(response) => match response.data.downcast().map(|output| B::outcomes(*output)) {
+                Ok(outcomes) if outcomes.len() == replies.len() => {
                     for (reply, outcome) in replies.into_iter().zip(outcomes) {
                         self.retries.reply(reply, Ok(outcome));
                     }
@@ -527,7 +350,7 @@ impl<C: EntryCodec> Batcher<C> {
         self.fail(replies, &error);
     }
 
-    fn fail(&mut self, replies: Replies<C>, error: &ShardError) {
+    fn fail(&mut self, replies: Replies<B>, error: &ShardError) {
         for reply in replies {
             self.retries.reply(reply, Err(error.clone()));
         }

@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use ranch_platform::backoff::doubled;
 use ranch_proto::ReplicaId;
 
-use super::core::GroupCore;
+use super::core::Core;
 use super::transfer_leadership::TransferError;
+use crate::state_machine::StateMachine;
 use crate::types::TypeConfig;
 
 /// Maximum time for a successor to receive the entries that it lacks, plus two round trips.
@@ -85,7 +86,7 @@ impl FailedTransfers {
     }
 }
 
-impl GroupCore {
+impl<M: StateMachine> Core<M> {
     /// Whether writes would stay fast if they needed this member's vote: it is connected, and
     /// promptly receives all committed entries. Waits briefly for these.
     pub async fn is_prompt(&self, member: ReplicaId) -> bool {

@@ -1,6 +1,6 @@
 //! Gives a retry the result of its first copy, if that is still queued or in flight here.
 //!
-//! A router gives up an attempt after a few seconds. If every retry joined the end of a longer
+//! A caller gives up an attempt after a few seconds. If every retry joined the end of a longer
 //! queue, commands would be applied, but no attempt would last long enough to get the result.
 
 use std::collections::HashMap;

@@ -13,15 +13,16 @@ use openraft::ServerState;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::{GroupId, ReplicaId};
 
-use super::core::GroupCore;
+use super::core::Core;
 use super::proposal_pause::ProposalPause;
 use super::readiness::{RECEIVE_TIME_MAX, Urgency, matched};
+use crate::state_machine::StateMachine;
 
 /// Maximum time for the target to receive all entries while proposals are paused, plus two round
 /// trips.
 const CATCH_UP_TIMEOUT: Duration = RECEIVE_TIME_MAX.saturating_mul(2);
-/// Maximum time that an optional transfer waits for open jobs. No tenant can begin a job meanwhile.
-const OPTIONAL_JOB_WAIT: Duration = Duration::from_millis(250);
+/// Maximum time that an optional transfer waits for long operations. None can begin meanwhile.
+const OPTIONAL_QUIESCE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum time that proposals stay paused after the transfer has begun. An election takes less.
 const PAUSE_AFTER_TRANSFER_MAX: Duration = Duration::from_millis(100);
 /// Maximum additional time until there is another leader. If the target does not take over, this
@@ -40,9 +41,9 @@ pub enum TransferError {
     /// A membership change or another transfer is in progress.
     #[error("the members or the leader of group {group} are changing; try again in a moment")]
     Busy { group: GroupId },
-    /// An optional transfer interrupts no job.
+    /// An optional transfer interrupts no long operation.
     #[error("group {group} is running a bulk operation; try again when it has finished")]
-    RunningJob { group: GroupId },
+    RunningOperation { group: GroupId },
     /// The target would take too long to receive or apply its entries.
     #[error(
         "node {} is {entries} entries behind in group {group}; try again when it has caught up",
@@ -69,11 +70,10 @@ pub enum TransferError {
 }
 
 /// Transfers leadership to `to`, and returns when this replica knows that `to` leads.
-/// `pause_jobs` runs only if `to` is ready, and its result is kept until the end.
 pub(super) async fn transfer_leadership<Guard>(
-    core: &GroupCore,
+    core: &Core<impl StateMachine>,
     proposals: &ProposalPause,
-    pause_jobs: impl Future<Output = Guard>,
+    quiesce: impl Future<Output = Guard>,
     to: ReplicaId,
     urgency: Urgency,
 ) -> Result<(), TransferError> {
@@ -84,11 +84,11 @@ pub(super) async fn transfer_leadership<Guard>(
     check_target(core, to).and(is_ready)?;
     core.failed_transfers().record(to, Instant::now());
     let transferred = async {
-        let _no_jobs = if urgency == Urgency::Optional {
-            let paused = tokio::time::timeout(OPTIONAL_JOB_WAIT, pause_jobs).await;
-            paused.map_err(|_| TransferError::RunningJob { group: core.group() })?
+        let _quiesced = if urgency == Urgency::Optional {
+            let paused = tokio::time::timeout(OPTIONAL_QUIESCE_TIMEOUT, quiesce).await;
+            paused.map_err(|_| TransferError::RunningOperation { group: core.group() })?
         } else {
-            pause_jobs.await
+            quiesce.await
         };
         pause_and_transfer(core, proposals, to, allowance).await
     };
@@ -99,7 +99,7 @@ pub(super) async fn transfer_leadership<Guard>(
 }
 
 async fn pause_and_transfer(
-    core: &GroupCore,
+    core: &Core<impl StateMachine>,
     proposals: &ProposalPause,
     to: ReplicaId,
     allowance: Duration,
@@ -128,7 +128,7 @@ async fn pause_and_transfer(
 }
 
 /// Waits until `to` has all entries and this replica has applied them.
-async fn has_all_entries(core: &GroupCore, to: ReplicaId) -> bool {
+async fn has_all_entries(core: &Core<impl StateMachine>, to: ReplicaId) -> bool {
     let wait = core.raft().wait(None);
     let caught_up = wait.metrics(
         |now| {
@@ -141,7 +141,7 @@ async fn has_all_entries(core: &GroupCore, to: ReplicaId) -> bool {
 }
 
 /// Waits until this replica follows another leader, and returns that leader.
-async fn next_leader(core: &GroupCore, timeout: Duration) -> Option<u64> {
+async fn next_leader(core: &Core<impl StateMachine>, timeout: Duration) -> Option<u64> {
     let wait = core.raft().wait(Some(timeout));
     let changed = wait.metrics(
         |now| now.state != ServerState::Leader && now.current_leader.is_some(),
@@ -151,7 +151,7 @@ async fn next_leader(core: &GroupCore, timeout: Duration) -> Option<u64> {
 }
 
 /// Checks that this replica leads and that `to` can be the next leader.
-fn check_target(core: &GroupCore, to: ReplicaId) -> Result<(), TransferError> {
+fn check_target(core: &Core<impl StateMachine>, to: ReplicaId) -> Result<(), TransferError> {
     let group = core.group();
     let metrics = core.metrics();
     if metrics.state != ServerState::Leader {

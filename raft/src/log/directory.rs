@@ -1,5 +1,4 @@
-//! The files of a log, their creation, and their conversion from format 1 (`RocksDB`) to format 2
-//! (segments).
+//! The files of a log, and their creation. A log of format 1 is [converted](super::compat).
 //!
 //! ```text
 //! lock           locked by the process that uses the log
@@ -18,9 +17,9 @@ use std::sync::Arc;
 use ranch_platform::atomic_file::sync_dir;
 use tempfile::TempDir;
 
+use super::compat::{self, DATABASE, OldDatabase};
 use super::crash_point::crash_point;
 use super::error::{EngineError, LogError};
-use super::old_database::OldDatabase;
 use super::options::LogOptions;
 use super::recovery::{FORMAT, FORMAT_KEY, engine_error};
 use super::segments::Segments;
@@ -29,7 +28,6 @@ use super::watermark::{Watermark, WatermarkFault};
 
 const LOCK: &str = "lock";
 const WATERMARK: &str = "watermark";
-const DATABASE: &str = "db";
 const NEW_SEGMENTS: &str = "segments.new";
 const SEGMENTS: &str = "segments";
 
@@ -71,7 +69,7 @@ impl LogDirectory {
         stored: Option<(Watermark, u64)>,
     ) -> Result<(Watermark, u64), LogError> {
         let failed = |source| engine_error(&self.path, "creating the segments of", source);
-        let database = self.open_database().map_err(failed)?;
+        let database = OldDatabase::open(&self.path).map_err(failed)?;
         let (mut watermark, acknowledged) = match stored {
             Some(stored) => stored,
             None if database.is_some() => return Err(self.missing_watermark()),
@@ -93,23 +91,12 @@ impl LogDirectory {
         Ok((watermark, acknowledged))
     }
 
-    /// The old database, unless nothing was ever written to it.
-    fn open_database(&self) -> Result<Option<OldDatabase>, EngineError> {
-        if !self.has(DATABASE)? {
-            return Ok(None);
-        }
-        let database = OldDatabase::open(&self.path.join(DATABASE))?;
-        Ok(Some(database).filter(|database| database.sequence() > 0))
-    }
-
     fn write_new_segments(&self, database: Option<&OldDatabase>) -> Result<(), EngineError> {
         let dir = self.path.join(NEW_SEGMENTS);
         self.remove(NEW_SEGMENTS)?;
         fs::create_dir(&dir)?;
         if let Some(database) = database {
-            self.check_space()?;
-            tracing::info!("converting the log to segment files");
-            return database.copy_to(&dir, &self.options);
+            return database.convert(&dir, &self.options);
         }
         // The directory of the log may be new, too.
         let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -117,24 +104,6 @@ impl LogDirectory {
         let mut writer = Segments::create(&dir, &self.options, 0)?.writer();
         writer.put(FORMAT_KEY, &FORMAT.to_be_bytes());
         writer.commit().map(drop)
-    }
-
-    /// Fails if a copy of the old database may not fit on the disk.
-    fn check_space(&self) -> io::Result<()> {
-        let mut needed = 2 * self.options.segment_bytes;
-        for file in fs::read_dir(self.path.join(DATABASE))? {
-            // The database may delete an obsolete file meanwhile.
-            needed += file?.metadata().map_or(0, |file| file.len());
-        }
-        let disk = rustix::fs::statvfs(&self.path)?;
-        if disk.f_bavail * disk.f_frsize < needed {
-            let needed = needed.div_ceil(1 << 20);
-            return Err(io::Error::other(format!(
-                "the conversion of this older log needs {needed} MiB of free space: free it, or \
-                 start the previous release"
-            )));
-        }
-        Ok(())
     }
 
     /// Removes the database of a converted log, if it is still there.
@@ -189,11 +158,7 @@ impl ReadOnlyDirectory {
         if segments.try_exists()? {
             return Ok(Self { rows: Rows::open_read_only(&segments)?, _copy: None, _lock: lock });
         }
-        let database = OldDatabase::open_read_only(&path.join(DATABASE))?;
-        let copy = TempDir::new()?;
-        database.copy_to(copy.path(), &LogOptions::default()).map_err(|error| {
-            io::Error::other(format!("copying this older log to TMPDIR failed: {error}"))
-        })?;
+        let copy = compat::temporary_segments(path)?;
         Ok(Self { rows: Rows::open_read_only(copy.path())?, _copy: Some(copy), _lock: lock })
     }
 }

@@ -15,12 +15,12 @@ use openraft::vote::RaftLeaderId as _;
 use openraft::{EntryPayload, OptionalSend};
 use ranch_platform::host;
 use ranch_proto::ReplicaId;
-use ranch_store::keys;
 use tokio::sync::oneshot;
 
 use super::crash_point::crash_point;
 use super::error::LogError;
 use super::group_state::GroupState;
+use super::keys;
 use super::latest_vote::{LatestVote, VoteWrite};
 use super::queue::{QueueClosed, Write};
 use super::reader::GroupLogReader;
@@ -123,7 +123,7 @@ impl GroupLog {
     /// does not refer to it. The damage is reported when the entry is read.
     fn load_last_hash(&self, tail: &mut Tail) {
         let Some(index) = tail.last_index_without_hash() else { return };
-        let key = keys::log_entry(self.state.id, index);
+        let key = keys::entry(self.state.id, index);
         if let Ok(Some(record)) = self.store.shared().segments.rows.get(&key) {
             tail.set_last_hash(RecordHash::of(&record));
         }

@@ -1,7 +1,7 @@
 //! Options of the log store.
 
+use ranch_disk::rocks;
 use ranch_proto::limit::Limit;
-use ranch_store::rocks;
 
 /// Limits of the log store. All sizes are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]

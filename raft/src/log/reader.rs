@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use ranch_platform::host;
-use ranch_store::keys;
 
 use super::error::{DamagedRow, LogError};
 use super::group_state::GroupState;
+use super::keys;
 use super::record::ChainDecoder;
 use super::recovery::engine_error;
 use super::store::Shared;
@@ -98,7 +98,7 @@ impl GroupLogReader {
     fn scan(&self, indexes: Range<u64>, bytes_max: Option<usize>) -> Result<Vec<Entry>, LogError> {
         let path = || self.shared.path.clone();
         let group = self.state.id;
-        let (from, to) = keys::log_entry_bounds(group, indexes.start, indexes.end);
+        let (from, to) = keys::entry_bounds(group, indexes.start, indexes.end);
         let mut entries = Vec::new();
         let mut expected = indexes.start;
         let mut bytes = 0;
@@ -108,7 +108,7 @@ impl GroupLogReader {
         let scanned = self.shared.segments.rows.scan(&from, &to, &mut |key, value| {
             bytes += value.len();
             is_full = !entries.is_empty() && bytes_max.is_some_and(|max| bytes > max);
-            if is_full || key != keys::log_entry(group, expected) {
+            if is_full || key != keys::entry(group, expected) {
                 return false;
             }
             match chain.decode_next(&Bytes::copy_from_slice(value), expected) {

@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn detects_every_flipped_bit_and_every_truncation() {
-        let good = record(&entry(3, 7, b"a scroll"));
+        let good = record(&entry(3, 7, b"a command"));
         for at in 0..good.len() {
             assert!(decode_entry(&good.slice(..at), 7).is_err(), "cut at {at}");
             for bit in 0..8 {

@@ -6,9 +6,9 @@ use std::path::Path;
 use bytes::Bytes;
 use prost::Message;
 use ranch_proto::{GroupId, schema as wire};
-use ranch_store::keys::{self, LogTag};
 
 use super::error::{DamagedRow, EngineError, LogError};
+use super::keys::{self, LogTag};
 use super::record::{self, ChainDecoder, RecordError, RecordHash};
 use super::segments::rows::Rows;
 use super::size_index::LogSizeIndex;
@@ -50,10 +50,10 @@ impl Recovery<'_> {
     /// The logs of all groups that have rows.
     pub(super) fn groups(&self) -> Result<Vec<(GroupId, RecoveredLog)>, LogError> {
         let mut groups = Vec::new();
-        let mut from = keys::log_bounds(GroupId(0)).0;
+        let mut from = keys::bounds(GroupId(0)).0;
         while let Some(group) = self.next_group(&from)? {
             groups.push((group, self.group(group)?));
-            from = keys::log_bounds(group).1;
+            from = keys::bounds(group).1;
         }
         Ok(groups)
     }
@@ -62,7 +62,7 @@ impl Recovery<'_> {
     fn next_group(&self, from: &[u8]) -> Result<Option<GroupId>, LogError> {
         let mut found = None;
         let scanned = self.rows.scan(from, FORMAT_KEY, &mut |key, _| {
-            found = Some(keys::read_log(key).map(|(group, ..)| group));
+            found = Some(keys::decode(key).map(|(group, ..)| group));
             false
         });
         scanned.map_err(|source| self.read_error(source))?;
@@ -71,9 +71,9 @@ impl Recovery<'_> {
     }
 
     fn group(&self, group: GroupId) -> Result<RecoveredLog, LogError> {
-        let vote: Option<wire::Vote> = self.row(&keys::log_vote(group), DamagedRow::Vote(group))?;
-        let purged = self.log_id(&keys::log_purged(group), DamagedRow::Purged(group))?;
-        let committed = self.log_id(&keys::log_committed(group), DamagedRow::Committed(group))?;
+        let vote: Option<wire::Vote> = self.row(&keys::vote(group), DamagedRow::Vote(group))?;
+        let purged = self.log_id(&keys::purged(group), DamagedRow::Purged(group))?;
+        let committed = self.log_id(&keys::committed(group), DamagedRow::Committed(group))?;
         let vote = vote.as_ref().map(vote_from_wire);
         let begin = purged.map_or(0, |purged| purged.index + 1);
         let empty = RecoveredLog {
@@ -100,7 +100,7 @@ impl Recovery<'_> {
             let (path, last) = (self.path.to_owned(), log.last);
             return Err(LogError::CommittedMissing { path, group, committed, last });
         }
-        let (from, to) = keys::log_entry_bounds(group, 0, u64::MAX);
+        let (from, to) = keys::entry_bounds(group, 0, u64::MAX);
         for (index, length) in log.entries.clone().zip(self.rows.lengths(&from, &to)) {
             log.sizes.append(index, length as usize);
         }
@@ -109,14 +109,14 @@ impl Recovery<'_> {
 
     /// Log id of a group's entry at `index`, if the entry exists.
     pub(super) fn log_id_at(&self, group: GroupId, index: u64) -> Result<Option<LogId>, LogError> {
-        let Some(record) = self.get(&keys::log_entry(group, index))? else { return Ok(None) };
+        let Some(record) = self.get(&keys::entry(group, index))? else { return Ok(None) };
         let entry = self.entry(group, index, &record, &mut ChainDecoder::default())?;
         Ok(Some(entry.log_id))
     }
 
     /// The first index and the last entry of a group, with the hash of the last entry's record.
     fn bounds(&self, group: GroupId) -> Result<Option<(u64, Entry, RecordHash)>, LogError> {
-        let (from, to) = keys::log_entry_bounds(group, 0, u64::MAX);
+        let (from, to) = keys::entry_bounds(group, 0, u64::MAX);
         let mut first = None;
         let scanned = self.rows.scan(&from, &to, &mut |key, _| {
             first = Some(self.index_of(key));
@@ -133,7 +133,7 @@ impl Recovery<'_> {
 
     /// Index of the entry with this key.
     pub(super) fn index_of(&self, key: &[u8]) -> Result<u64, LogError> {
-        match keys::read_log(key) {
+        match keys::decode(key) {
             Ok((_, LogTag::Entry, index)) => Ok(index),
             _ => Err(self.damaged(DamagedRow::Key, RecordError::UnknownKey)),
         }
@@ -158,7 +158,7 @@ impl Recovery<'_> {
         let Range { start, end } = log.entries;
         let committed = log.committed.map_or(0, |committed| committed.index);
         let begin = end.saturating_sub(CHECKED_ENTRIES_MIN).min(committed).clamp(start, end);
-        let (from, to) = keys::log_entry_bounds(group, begin, end);
+        let (from, to) = keys::entry_bounds(group, begin, end);
         let mut expected = begin;
         let mut fault = None;
         let mut chain = ChainDecoder::default();

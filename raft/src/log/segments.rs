@@ -28,9 +28,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use ranch_disk::DiskSpace;
+use ranch_disk::rocks::metrics::{self, BACKGROUND_ERRORS, BLOB_BYTES, BLOB_GARBAGE, KEYS};
 use ranch_proto::schema::MetricFamily;
-use ranch_store::DiskSpace;
-use ranch_store::rocks::metrics::{self, BACKGROUND_ERRORS, BLOB_BYTES, BLOB_GARBAGE, KEYS};
 
 use self::appender::Appender;
 use self::file::SegmentId;

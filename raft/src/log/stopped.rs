@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use ranch_proto::{GroupId, schema as wire};
-use ranch_store::Entry;
-use ranch_store::keys;
 
 use super::directory::ReadOnlyDirectory;
 use super::error::LogError;
+use super::keys;
 use super::record::ChainDecoder;
 use super::recovery::{Recovery, engine_error};
-use crate::convert::{entry_to_store, log_id_to_wire, vote_to_wire};
+use crate::convert::{entry_to_apply, log_id_to_wire, vote_to_wire};
+use crate::state_machine::Entry;
 
 /// The logs of all groups of a node, which cannot start while this value exists.
 pub struct StoppedLog {
@@ -64,13 +64,13 @@ impl StoppedLog {
         mut visit: impl FnMut(Entry) -> bool,
     ) -> Result<(), LogError> {
         let recovery = Recovery { path: &self.path, rows: &self.directory.rows };
-        let (from, to) = keys::log_entry_bounds(group, first, u64::MAX);
+        let (from, to) = keys::entry_bounds(group, first, u64::MAX);
         let mut chain = ChainDecoder::default();
         let mut continues = Ok(true);
         let scanned = recovery.rows.scan(&from, &to, &mut |key, record| {
             let index = recovery.index_of(key);
             let entry = index.and_then(|index| recovery.entry(group, index, record, &mut chain));
-            continues = entry.map(|entry| visit(entry_to_store(&entry)));
+            continues = entry.map(|entry| visit(entry_to_apply(&entry)));
             matches!(continues, Ok(true))
         });
         scanned.map_err(|source| engine_error(&self.path, "reading", source))?;

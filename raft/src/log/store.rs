@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use ranch_disk::{DamageMarker, DiskSpace};
 use ranch_platform::host;
 use ranch_proto::GroupId;
 use ranch_proto::schema::MetricFamily;
-use ranch_store::keys;
-use ranch_store::{DamageMarker, DiskSpace};
 use tokio::sync::oneshot;
 
 use super::directory::LogDirectory;
 use super::error::{EngineError, LogError};
 use super::group_log::GroupLog;
 use super::group_state::GroupState;
+use super::keys;
 use super::options::LogOptions;
 use super::queue::{QueueClosed, Write, WriteQueue};
 use super::recovery::{Recovery, engine_error};
@@ -294,7 +294,7 @@ impl LogStore {
     /// # Errors
     /// When files cannot be read.
     pub fn has_entry_up_to(&self, group: GroupId, index: u64) -> Result<bool, LogError> {
-        let (from, to) = keys::log_entry_bounds(group, 0, index + 1);
+        let (from, to) = keys::entry_bounds(group, 0, index + 1);
         let last = self.shared().segments.rows.last(&from, &to);
         Ok(last.map_err(|source| self.shared().failure("reading", source))?.is_some())
     }

@@ -15,12 +15,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use openraft::storage::IOFlushed;
 use prost::Message;
 use ranch_platform::host;
-use ranch_store::keys;
 use tokio::sync::oneshot;
 
 use super::crash_point::crash_point;
 use super::error::EngineError;
 use super::group_state::GroupState;
+use super::keys;
 use super::queue::Write;
 use super::record;
 use super::segments::SegmentWriter;
@@ -123,7 +123,7 @@ impl Writer {
             }
             Write::Vote { group, vote, done } => {
                 crash_point("log_before_vote");
-                self.put_record(&keys::log_vote(group.id), &vote_to_wire(&vote));
+                self.put_record(&keys::vote(group.id), &vote_to_wire(&vote));
                 Completion::Voted { group, vote, done }
             }
             Write::Truncate { group, removed } => {
@@ -134,7 +134,7 @@ impl Writer {
             }
             Write::Purge { group, removed, upto } => {
                 crash_point("log_before_purge");
-                self.put_record(&keys::log_purged(group.id), &log_id_to_wire(&upto));
+                self.put_record(&keys::purged(group.id), &log_id_to_wire(&upto));
                 self.delete_entries(&group, &removed);
                 let end = upto.index + 1;
                 if removed.end > end {
@@ -147,7 +147,7 @@ impl Writer {
                 Completion::Purged
             }
             Write::Remove { group, done } => {
-                let (from, to) = keys::log_bounds(group.id);
+                let (from, to) = keys::bounds(group.id);
                 self.batch.delete_range(&from, &to);
                 Completion::Removed { done }
             }
@@ -159,7 +159,7 @@ impl Writer {
         let mut index = first;
         while records.has_remaining() {
             let length = records.get_u32_le() as usize;
-            self.batch.put(&keys::log_entry(group.id, index), &records[..length]);
+            self.batch.put(&keys::entry(group.id, index), &records[..length]);
             records.advance(length);
             index += 1;
         }
@@ -170,7 +170,7 @@ impl Writer {
     fn stage_committed(&mut self, group: &GroupState) -> bool {
         let committed = group.take_unsaved_committed();
         if let Some(committed) = &committed {
-            self.put_record(&keys::log_committed(group.id), &log_id_to_wire(committed));
+            self.put_record(&keys::committed(group.id), &log_id_to_wire(committed));
         }
         committed.is_some()
     }
@@ -183,7 +183,7 @@ impl Writer {
 
     fn delete_entries(&mut self, group: &GroupState, indexes: &Range<u64>) {
         if !indexes.is_empty() {
-            let (from, to) = keys::log_entry_bounds(group.id, indexes.start, indexes.end);
+            let (from, to) = keys::entry_bounds(group.id, indexes.start, indexes.end);
             self.batch.delete_range(&from, &to);
         }
     }

@@ -13,8 +13,8 @@ use std::process::{Child, Command, Stdio};
 use futures_util::future::join_all;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
+use ranch_disk::DiskSpace;
 use ranch_raft::log::{GroupLog, LogError, LogOptions, LogStore};
-use ranch_store::DiskSpace;
 
 use super::support::*;
 

@@ -9,11 +9,7 @@ mod cache;
 mod conversion;
 mod crash;
 mod damage;
-mod full_disk;
 mod latest_vote;
-mod openraft_suite;
-#[path = "../../../tests/support/programs.rs"]
-mod programs;
 mod refusal;
 mod space;
 mod support;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use ranch_proto::GroupId;
-use ranch_raft::log::{LogError, edit_rows};
-use ranch_store::keys;
+use ranch_raft::log::{LogError, edit_rows, keys};
 
 use super::support::*;
 
@@ -17,7 +16,7 @@ fn tamper(path: &std::path::Path, change: impl FnOnce(&mut BTreeMap<Vec<u8>, Vec
 
 /// The key of an entry of group 1.
 fn entry_key(index: u64) -> Vec<u8> {
-    keys::log_entry(GroupId(1), index).to_vec()
+    keys::entry(GroupId(1), index).to_vec()
 }
 
 /// Creates a store with entries 0 to 99 and a vote in group 1, of which 0 to 50 are committed.
@@ -104,10 +103,10 @@ async fn detects_missing_committed_entries_at_startup() {
 async fn detects_damaged_rows_at_startup() {
     let group = GroupId(1);
     for (key, name) in [
-        (keys::log_vote(group), "the vote of group 1"),
-        (keys::log_committed(group), "the committed log id of group 1"),
-        (keys::log_entry(group, 99), "entry 99 of group 1"),
-        (keys::log_entry(group, 60), "entry 60 of group 1"),
+        (keys::vote(group), "the vote of group 1"),
+        (keys::committed(group), "the committed log id of group 1"),
+        (keys::entry(group, 99), "entry 99 of group 1"),
+        (keys::entry(group, 60), "entry 60 of group 1"),
     ] {
         let dir = create_log().await;
         tamper(dir.path(), |rows| *rows.get_mut(&key[..]).unwrap().last_mut().unwrap() ^= 1);

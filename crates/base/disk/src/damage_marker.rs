@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use ranch_platform::atomic_file;
-use rocksdb::ErrorKind;
 
 /// Marker file for damaged data. It exists only if damage was found. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -78,30 +77,6 @@ impl DamageMarker {
     }
 }
 
-/// Whether a database could not read its own files, because they are corrupt, missing or
-/// unreadable. Failed writes, a full disk and a lack of file handles do not count.
-pub fn is_read_failure(error: &rocksdb::Error) -> bool {
-    is_read_failure_text(&error.kind(), error.as_ref())
-}
-
-fn is_read_failure_text(kind: &ErrorKind, text: &str) -> bool {
-    // Messages of RocksDB's `io_posix.cc` and `fs_posix.cc`; the file's name follows them.
-    const READING: [&str; 5] = [
-        "for random read",
-        "sequentially reading",
-        "reading file sequentially",
-        "While pread",
-        "io_uring read failed",
-    ];
-    let reading = || READING.iter().any(|message| text.contains(message));
-    let lost = || text.contains("No such file") || text.contains("Input/output error");
-    match kind {
-        ErrorKind::Corruption => true,
-        ErrorKind::IOError => reading() && lost(),
-        _ => false,
-    }
-}
-
 fn write(path: &Path, what: &str) -> io::Result<()> {
     atomic_file::write(path, format!("{what}\n").as_bytes(), atomic_file::SHARED)
 }
@@ -109,36 +84,6 @@ fn write(path: &Path, what: &str) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_read_failures_count_as_damage() {
-        let io = |text| is_read_failure_text(&ErrorKind::IOError, text);
-        for text in [
-            "IO error: While pread offset 4096 len 4101: d/000012.sst: Input/output error",
-            "IO error: While reading file sequentially: d/MANIFEST-000004: Input/output error",
-            "IO error: No such file or directory: While open a file for random read: d/000007.sst: \
-             No such file or directory",
-        ] {
-            assert!(io(text), "{text}");
-        }
-        for text in [
-            "IO error: While appending to file: d/000012.sst: Input/output error",
-            "IO error: While fdatasync: d/000012.log: Input/output error",
-            "IO error: No space left on device: While appending to file: d/1.sst: No space left",
-            "IO error: While open a file for random read: d/000012.sst: Too many open files",
-            "IO error: While lock file: d/LOCK: Resource temporarily unavailable",
-        ] {
-            assert!(!io(text), "{text}");
-        }
-        assert!(is_read_failure_text(
-            &ErrorKind::Corruption,
-            "Corruption: block checksum mismatch"
-        ));
-        assert!(!is_read_failure_text(
-            &ErrorKind::Busy,
-            "Resource busy: While pread: No such file"
-        ));
-    }
 
     #[test]
     fn the_first_record_is_kept_for_the_next_run() {

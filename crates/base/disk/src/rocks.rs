@@ -1,14 +1,9 @@
-//! What the state database and a log in `RocksDB` share: options, blob files, metrics and damage.
+//! What the state database and a log in `RocksDB` share: options, metrics and signs of damage.
 
-pub mod damage;
 pub mod metrics;
 
-use std::path::Path;
-
 use ranch_platform::host;
-use rocksdb::{DB, LogLevel, Options};
-
-use crate::background;
+use rocksdb::{ErrorKind, LogLevel, Options};
 
 /// Bytes of a table file after which `RocksDB` starts writing them back, so that an fsync of the
 /// log does not wait for the whole file.
@@ -53,22 +48,63 @@ pub fn options(bytes_per_s: u64) -> Options {
     options
 }
 
-/// Opens the database in `path` and lowers the priority of its compactions.
-pub fn open(options: &Options, path: &Path) -> Result<DB, rocksdb::Error> {
-    if host::simulator().is_some() {
-        // A simulation turns off automatic compactions, because it could not repeat their timing.
-        let mut options = options.clone();
-        options.set_disable_auto_compactions(true);
-        return DB::open(&options, path);
+/// Whether a database could not read its own files, because they are corrupt, missing or
+/// unreadable. Failed writes, a full disk and a lack of file handles do not count.
+pub fn is_read_failure(error: &rocksdb::Error) -> bool {
+    is_read_failure_text(&error.kind(), error.as_ref())
+}
+
+fn is_read_failure_text(kind: &ErrorKind, text: &str) -> bool {
+    // Messages of RocksDB's `io_posix.cc` and `fs_posix.cc`; the file's name follows them.
+    const READING: [&str; 5] = [
+        "for random read",
+        "sequentially reading",
+        "reading file sequentially",
+        "While pread",
+        "io_uring read failed",
+    ];
+    let reading = || READING.iter().any(|message| text.contains(message));
+    let lost = || text.contains("No such file") || text.contains("Input/output error");
+    match kind {
+        ErrorKind::Corruption => true,
+        ErrorKind::IOError => reading() && lost(),
+        _ => false,
     }
-    let db = DB::open(options, path)?;
-    background::lower_compaction_priority();
-    Ok(db)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_read_failures_count_as_damage() {
+        let io = |text| is_read_failure_text(&ErrorKind::IOError, text);
+        for text in [
+            "IO error: While pread offset 4096 len 4101: d/000012.sst: Input/output error",
+            "IO error: While reading file sequentially: d/MANIFEST-000004: Input/output error",
+            "IO error: No such file or directory: While open a file for random read: d/000007.sst: \
+             No such file or directory",
+        ] {
+            assert!(io(text), "{text}");
+        }
+        for text in [
+            "IO error: While appending to file: d/000012.sst: Input/output error",
+            "IO error: While fdatasync: d/000012.log: Input/output error",
+            "IO error: No space left on device: While appending to file: d/1.sst: No space left",
+            "IO error: While open a file for random read: d/000012.sst: Too many open files",
+            "IO error: While lock file: d/LOCK: Resource temporarily unavailable",
+        ] {
+            assert!(!io(text), "{text}");
+        }
+        assert!(is_read_failure_text(
+            &ErrorKind::Corruption,
+            "Corruption: block checksum mismatch"
+        ));
+        assert!(!is_read_failure_text(
+            &ErrorKind::Busy,
+            "Resource busy: While pread: No such file"
+        ));
+    }
 
     #[test]
     fn rocksdb_accepts_the_insert_hints() {

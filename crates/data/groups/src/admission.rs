@@ -9,7 +9,6 @@
 //! rejected request has no effect.
 
 mod brake;
-mod fair_queue;
 mod neighbours;
 mod turns;
 pub(crate) mod work;
@@ -20,13 +19,13 @@ use std::time::{Duration, Instant};
 use ranch_config::memory::NodeMemory;
 use ranch_platform::shares::{Owner, Share, Shares};
 use ranch_proto::ShardError;
+use ranch_raft::group::Flow;
+use ranch_store::StateStore;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::brake::Brake;
-pub(crate) use self::fair_queue::{FairQueue, Flow};
 use self::neighbours::Neighbours;
 pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};
-use ranch_store::StateStore;
 
 /// Maximum work of bulk writes in progress, for each processor. It includes the time for
 /// replication to a near majority.

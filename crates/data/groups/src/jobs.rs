@@ -17,17 +17,18 @@ use ranch_proto::schema::{Command, CommandResult, JobState, Op, ReadRequest};
 use ranch_proto::spans::Spans;
 use ranch_proto::timeline::{self, Phase};
 use ranch_proto::versions::ClusterVersion;
+use ranch_raft::group::Flow;
 use ranch_store::{JobAction, JobPlanner, OpenJob, ShardReader, is_postponed};
 use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::timeout;
 
-use super::core::GroupCore;
-use super::job_queue::{JobQueue, Purpose, Ticket};
-use super::options::GroupOptions;
-use super::proposer::Proposer;
-use super::reads::Reads;
-use super::shard::ShardCodec;
-use crate::admission::{Flow, TURN_TIMEOUT};
+use crate::GroupCore;
+use crate::admission::TURN_TIMEOUT;
+use crate::job_queue::{JobQueue, Purpose, Ticket};
+use crate::options::GroupOptions;
+use crate::proposer::TenantProposer;
+use crate::reads::Reads;
+use crate::shard::ShardCodec;
 
 /// Pause before a step asks again for a turn that it was refused.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
@@ -44,7 +45,7 @@ type JobResult = Shared<BoxFuture<'static, Option<Arc<CommandResult>>>>;
 
 pub(super) struct Jobs {
     core: GroupCore,
-    proposer: Proposer<ShardCodec>,
+    proposer: Arc<TenantProposer<ShardCodec>>,
     reader: ShardReader,
     reads: Reads,
     version: ClusterVersion,
@@ -59,13 +60,13 @@ impl Jobs {
     pub(super) fn new(
         options: &GroupOptions,
         core: &GroupCore,
-        proposer: &Proposer<ShardCodec>,
+        proposer: &Arc<TenantProposer<ShardCodec>>,
         reader: &ShardReader,
         reads: &Reads,
     ) -> Arc<Self> {
         Arc::new(Self {
             core: core.clone(),
-            proposer: proposer.clone(),
+            proposer: Arc::clone(proposer),
             reader: reader.clone(),
             reads: reads.clone(),
             version: options.version.clone(),

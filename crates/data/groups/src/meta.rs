@@ -5,25 +5,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::RaftNetworkFactory;
 use parking_lot::Mutex;
 use prost::Message as _;
 use ranch_proto::schema::{
     Attempt, MetaCommand, MetaEntry, MetaResult, MetaStatus, meta_command::Action,
 };
 use ranch_proto::{ReplicaId, ShardError};
-use ranch_store::{ApplyResult, MetaFeed, SnapshotHandle, StateMachine};
+use ranch_raft::group::{GroupError, Network, TransferError, Urgency};
+use ranch_raft::log::GroupLog;
+use ranch_store::{ApplyResult, MetaFeed, StateMachine};
 
-use super::barrier::Followers;
-use super::core::{GroupCore, GroupError};
-use super::members::Members;
-use super::options::GroupOptions;
-use super::proposer::{EntryCodec, Proposer};
-use super::readiness::Urgency;
-use super::transfer_leadership::{TransferError, transfer_leadership};
+use crate::GroupCore;
 use crate::admission::work;
-use crate::log::GroupLog;
-use crate::types::TypeConfig;
+use crate::entry_codec::EntryCodec;
+use crate::options::GroupOptions;
+use crate::proposer::TenantProposer;
 
 /// Maximum refused attempts whose times a leader remembers.
 const REFUSED_MAX: usize = 256;
@@ -76,7 +72,7 @@ impl EntryCodec for MetaCodec {
 #[derive(Clone)]
 pub struct MetaGroup {
     core: GroupCore,
-    proposer: Proposer<MetaCodec>,
+    proposer: Arc<TenantProposer<MetaCodec>>,
     feed: Arc<MetaFeed>,
     /// When this replica has refused attempts, newest first. The state machine has no timer.
     refused: Arc<Mutex<VecDeque<(Attempt, Instant)>>>,
@@ -87,19 +83,15 @@ impl MetaGroup {
     ///
     /// # Errors
     /// When its stores cannot be read.
-    pub async fn build<N>(
+    pub async fn build(
         options: &GroupOptions,
         log: GroupLog,
         machine: StateMachine,
         feed: Arc<MetaFeed>,
-        network: N,
-    ) -> Result<Self, GroupError>
-    where
-        N: RaftNetworkFactory<TypeConfig> + Followers + Members,
-        N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
-    {
-        let core = GroupCore::build(options, log, machine, network).await?;
-        let proposer = Proposer::start(options, &core, MetaCodec);
+        network: impl Network<StateMachine>,
+    ) -> Result<Self, GroupError> {
+        let core = GroupCore::build(&options.core, log, machine, network).await?;
+        let proposer = TenantProposer::start(options, &core, MetaCodec);
         Ok(Self { core, proposer, feed, refused: Arc::default() })
     }
 
@@ -151,6 +143,6 @@ impl MetaGroup {
         to: ReplicaId,
         urgency: Urgency,
     ) -> Result<(), TransferError> {
-        transfer_leadership(&self.core, self.proposer.pause(), async {}, to, urgency).await
+        self.proposer.transfer_leadership(async {}, to, urgency).await
     }
 }

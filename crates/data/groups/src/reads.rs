@@ -13,11 +13,12 @@ use ranch_proto::ShardError;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{ReadReply, ReadRequest, ScopeRule, SearchScrolls, read_reply};
 use ranch_proto::tenant_load::TenantLoad;
+use ranch_raft::group::Flow;
 use ranch_store::background;
 use ranch_store::{ReadError, ShardReader};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::admission::{Admission, Flow, Turn, Turns, work};
+use crate::admission::{Admission, Turn, Turns, work};
 
 /// Time limit of a search if the request specifies none.
 const SEARCH_TIME: Duration = Duration::from_secs(2);

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::RaftNetworkFactory;
 use prost::Message as _;
 use ranch_platform::host;
 use ranch_proto::schema::range_progress::State;
@@ -16,24 +15,21 @@ use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::timeline::{self, Phase};
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError};
+use ranch_raft::group::{Flow, GroupError, Network, TransferError, Urgency};
+use ranch_raft::log::GroupLog;
 use ranch_store::{
-    ApplyResult, Footprint, OperationId, ReadError, ShardExpiry, ShardReader, SnapshotHandle,
-    StateError, StateMachine, dedup_id, is_postponed, moving_error,
+    ApplyResult, Footprint, OperationId, ReadError, ShardExpiry, ShardReader, StateError,
+    StateMachine, dedup_id, is_postponed, moving_error,
 };
 
-use super::barrier::Followers;
-use super::core::{GroupCore, GroupError};
-use super::jobs::Jobs;
-use super::members::Members;
-use super::operation_queue::{OperationQueue, Place};
-use super::options::GroupOptions;
-use super::proposer::{EntryCodec, Proposer};
-use super::readiness::Urgency;
-use super::reads::Reads;
-use super::transfer_leadership::{TransferError, transfer_leadership};
-use crate::admission::{Flow, work};
-use crate::log::GroupLog;
-use crate::types::TypeConfig;
+use crate::GroupCore;
+use crate::admission::work;
+use crate::entry_codec::EntryCodec;
+use crate::jobs::Jobs;
+use crate::operation_queue::{OperationQueue, Place};
+use crate::options::GroupOptions;
+use crate::proposer::TenantProposer;
+use crate::reads::Reads;
 
 /// Maximum running operations of a tenant.
 const OPERATIONS_MAX: usize = 32;
@@ -112,7 +108,7 @@ pub struct ShardGroup(Arc<Inner>);
 
 struct Inner {
     core: GroupCore,
-    proposer: Proposer<ShardCodec>,
+    proposer: Arc<TenantProposer<ShardCodec>>,
     reader: ShardReader,
     reads: Reads,
     jobs: Arc<Jobs>,
@@ -133,19 +129,15 @@ impl ShardGroup {
     ///
     /// # Errors
     /// When its stores cannot be read.
-    pub async fn build<N>(
+    pub async fn build(
         options: &GroupOptions,
         log: GroupLog,
         machine: StateMachine,
         reader: ShardReader,
-        network: N,
-    ) -> Result<Self, GroupError>
-    where
-        N: RaftNetworkFactory<TypeConfig> + Followers + Members,
-        N::Network: openraft::network::NetSnapshot<TypeConfig, SnapshotData = SnapshotHandle>,
-    {
-        let core = GroupCore::build(options, log, machine, network).await?;
-        let proposer = Proposer::start(options, &core, ShardCodec(reader.expiry()));
+        network: impl Network<StateMachine>,
+    ) -> Result<Self, GroupError> {
+        let core = GroupCore::build(&options.core, log, machine, network).await?;
+        let proposer = TenantProposer::start(options, &core, ShardCodec(reader.expiry()));
         let (admission, load) = (Arc::clone(&options.admission), options.tenant_load.clone());
         let reads = Reads::new(reader.clone(), admission, load);
         let jobs = Jobs::new(options, &core, &proposer, &reader, &reads);
@@ -222,7 +214,7 @@ impl ShardGroup {
                 }
                 // An outdated leader would miss that the operation has begun, or that it could.
                 Some(_) if !is_confirmed => {
-                    self.0.core.tenant_read_barrier(tenant, None).await?;
+                    self.0.core.scoped_read_barrier(tenant, None).await?;
                     is_confirmed = true;
                 }
                 Some(_) => {
@@ -387,8 +379,7 @@ impl ShardGroup {
         to: ReplicaId,
         urgency: Urgency,
     ) -> Result<(), TransferError> {
-        let (proposals, pause_jobs) = (self.0.proposer.pause(), self.0.jobs.pause());
-        transfer_leadership(&self.0.core, proposals, pause_jobs, to, urgency).await
+        self.0.proposer.transfer_leadership(self.0.jobs.pause(), to, urgency).await
     }
 
     /// Reads scrolls of a tenant with this `weight`. Waits for the read barrier first, unless the
@@ -408,7 +399,7 @@ impl ShardGroup {
             return Ok(());
         }
         timeline::enter(Phase::Confirmation);
-        self.0.core.tenant_read_barrier(&request.tenant, request.confirmation.as_ref()).await
+        self.0.core.scoped_read_barrier(&request.tenant, request.confirmation.as_ref()).await
     }
 
     /// The second half of [`ShardGroup::read`].

@@ -89,8 +89,10 @@ fn lower_priority(thread: Option<Pid>) {
 mod tests {
     use std::sync::mpsc;
 
+    use ranch_disk::rocks;
+
     use super::*;
-    use crate::rocks;
+    use crate::db::store::open_database;
 
     #[test]
     fn spawn_lowers_the_priority_of_the_new_thread_only() {
@@ -118,7 +120,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut options = rocks::options(rocks::WRITE_BYTES_PER_S);
         options.create_if_missing(true);
-        let _db = rocks::open(&options, dir.path()).unwrap();
+        let _db = open_database(&options, dir.path()).unwrap();
         let steps = |name: &str| {
             let named = threads().into_iter().filter(|(_, found)| found == name);
             let steps = named.map(|(id, _)| getpriority_process(Some(id)).unwrap() - process);

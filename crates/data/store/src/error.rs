@@ -4,12 +4,12 @@
 use std::io;
 use std::path::PathBuf;
 
+use ranch_disk::rocks;
 use ranch_proto::pattern::PatternError;
 use ranch_proto::versions::VersionRange;
 use ranch_search::{CursorError, QueryError};
 
 use crate::keys::KeyError;
-use crate::rocks::damage;
 use crate::value::ValueError;
 
 /// Why state could not be opened, read, applied or replaced.
@@ -139,7 +139,7 @@ impl StateError {
     pub fn loss(&self) -> Option<&'static str> {
         match self {
             Self::Corrupt { .. } => Some("its state was damaged"),
-            Self::Engine { source, .. } if damage::is_read_failure(source) => {
+            Self::Engine { source, .. } if rocks::is_read_failure(source) => {
                 Some("its state was damaged")
             }
             _ => None,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ranch_proto::directory::{Directory, SharedDirectory};
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{SnapshotMeta, Usage};
+use ranch_raft::Entry;
 use rocksdb::WriteBatch;
 
 use crate::db::apply::applied::{decode_applied, nothing_applied};
@@ -16,7 +17,7 @@ use crate::error::StateError;
 use crate::keys::{self, Bounds};
 use crate::meta::MetaFeed;
 use crate::shard::Clock;
-use crate::state_machine::{Entry, StateMachine};
+use crate::state_machine::StateMachine;
 
 /// Bytes of rows that a copy holds in memory.
 const COPY_BATCH_BYTES: usize = 4 << 20;

@@ -1,22 +1,20 @@
-//! The keys of both databases of a node. No other module encodes keys.
+//! The keys of the state database. No other module encodes them.
 //!
 //! ```text
-//! state   shard u32 | kind u8 | rest           big-endian, `rest` by kind, see [`Kind`]
-//!         0xFF × 5 | sequence u64 | key        a range that this node must erase
-//!         0xFF × 4 | 0xFE | key                a note about a row of an unfinished snapshot
-//!         0xFF × 13 | sequence u64 | key       the source of a move before cluster version 8
-//!         0xFF × 14                            this node marks such ranges
-//! log     group u64 | tag u8 | index u64       big-endian, 17 bytes always
+//! shard u32 | kind u8 | rest           big-endian, `rest` by kind, see [`Kind`]
+//! 0xFF × 5 | sequence u64 | key        a range that this node must erase
+//! 0xFF × 4 | 0xFE | key                a note about a row of an unfinished snapshot
+//! 0xFF × 13 | sequence u64 | key       the source of a move before cluster version 8
+//! 0xFF × 14                            this node marks such ranges
 //! ```
 //!
 //! Tenant ids and phext names contain no NUL, so 0x00 can end them and preserves their order. Kinds
-//! and tags are stored, so they are never renumbered or reused. Functions named `…_into` replace
-//! the contents of a buffer, which a batch can then reuse.
+//! are stored, so they are never renumbered or reused. Functions named `…_into` replace the
+//! contents of a buffer, which a batch can then reuse.
 
 mod bounds;
 mod contents;
 mod expiry;
-mod log;
 mod read;
 mod transfer;
 mod vectors;
@@ -31,10 +29,6 @@ pub use contents::{
     part_name,
 };
 pub use expiry::{expiry_clock, expiry_queue, expiry_queue_from, read_expiry_clock, read_queued};
-pub use log::{
-    LogKey, LogTag, log_bounds, log_committed, log_entry, log_entry_bounds, log_purged, log_vote,
-    read_log,
-};
 pub use ranch_proto::KeyError;
 use ranch_proto::ids::GroupId;
 pub use read::{

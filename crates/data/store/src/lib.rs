@@ -21,7 +21,7 @@
 //!
 //! - `keys` and `value` encode keys and scroll rows.
 //! - `format` decides which rules apply to an entry, by its cluster version.
-//! - `rocks` and `db` have the database: options, batches, views, inboxes and disk space.
+//! - `db` has the database: options, batches, views, inboxes and disk space.
 //! - `scrolls` has the rows of scrolls and parts, and the tenants' totals.
 //! - `history` has the journal of changes, and earlier versions.
 //! - `shard` and `meta` execute commands for tenants and for the cluster metadata.
@@ -38,7 +38,6 @@ mod inspect;
 pub mod keys;
 mod meta;
 mod read;
-pub mod rocks;
 mod scrolls;
 mod shard;
 mod snapshot;
@@ -48,7 +47,6 @@ pub mod value;
 pub use compat::change_backfill::PREPARED_SCROLLS_MAX;
 pub use db::apply::machine::ApplyResult;
 pub use db::apply::progress::Progress;
-pub use db::disk::disk_space::DiskSpace;
 pub use db::disk::erasure::Erasure;
 pub use db::options::StateOptions;
 pub use db::store::StateStore;
@@ -74,7 +72,6 @@ pub use read::search::wrong_dimensions;
 pub use read::vectors::{
     Embedded, ShardVectors, VectorLag, VectorOptions, VectorPass, VectorRules, VectorStep,
 };
-pub use rocks::damage::DamageMarker;
 pub use scrolls::open_jobs::{OpenJob, OpenJobs};
 pub use scrolls::tenant_clock::EXPIRY_GRACE_MS;
 pub use shard::{
@@ -83,8 +80,8 @@ pub use shard::{
     ShardOperations, dedup_id, is_postponed, moving_error,
 };
 pub use snapshot::{
-    Audit, HashAt, KindHash, MovePass, MovePiece, SNAPSHOT_QUERIES_MAX, Snapshot, SnapshotBuilder,
-    SnapshotHandle, SnapshotLink, SnapshotServer, StateHash, TenantSource, audit, hash_at,
-    hash_slice_at, hash_tenant_rows, pull_snapshot,
+    Audit, HashAt, KindHash, MovePass, MovePiece, SNAPSHOT_QUERIES_MAX, SnapshotHandle,
+    SnapshotLink, SnapshotServer, StateHash, TenantSource, audit, hash_at, hash_slice_at,
+    hash_tenant_rows, pull_snapshot,
 };
-pub use state_machine::{Entry, StateMachine};
+pub use state_machine::StateMachine;

@@ -24,6 +24,7 @@ pub use pull::{SNAPSHOT_QUERIES_MAX, SnapshotLink, pull_snapshot};
 use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::SnapshotMeta;
+use ranch_raft::Snapshot;
 pub use server::SnapshotServer;
 pub use tenant_source::{MovePass, MovePiece, TenantSource, hash_tenant_rows};
 
@@ -34,13 +35,6 @@ use crate::db::read::view::View;
 use crate::db::store::StateStore;
 use crate::error::{SnapshotFault, StateError};
 use crate::keys;
-
-/// The rows of a group as of one applied entry.
-#[derive(Debug)]
-pub struct Snapshot {
-    pub meta: SnapshotMeta,
-    pub handle: SnapshotHandle,
-}
 
 /// Refers to the rows of a snapshot.
 #[derive(Debug)]
@@ -92,33 +86,19 @@ pub(crate) fn applied(snapshot: &View<'_>, group: GroupId) -> Result<SnapshotMet
     row.map_or_else(|| Ok(nothing_applied()), |row| decode_applied(&row))
 }
 
-/// Reports up to where the state is durable.
-#[derive(Debug)]
-pub struct SnapshotBuilder {
+/// Reports up to where the state is durable. With `flush`, all applied entries become durable
+/// first.
+pub(crate) async fn build(
     store: Arc<StateStore>,
     progress: Arc<Progress>,
     flush: bool,
-}
-
-impl SnapshotBuilder {
-    /// With `flush`, everything that is applied is made durable first.
-    pub(crate) fn new(store: Arc<StateStore>, progress: Arc<Progress>, flush: bool) -> Self {
-        Self { store, progress, flush }
-    }
-
-    async fn flush(&self) -> Result<(), StateError> {
-        let store = Arc::clone(&self.store);
+) -> Result<Snapshot<SnapshotHandle>, StateError> {
+    let data = SnapshotHandle::local(&store, progress.group());
+    if flush && progress.is_ahead_of_disk() {
         let task = host::spawn_blocking(move || store.flush_and_publish());
-        task.await.map_err(|_| StateError::ThreadLost { action: "flush" })?
+        task.await.map_err(|_| StateError::ThreadLost { action: "flush" })??;
     }
-
-    pub async fn build(&self) -> Result<Snapshot, StateError> {
-        if self.flush && self.progress.is_ahead_of_disk() {
-            self.flush().await?;
-        }
-        let meta = self.progress.durable_meta();
-        self.progress.set_snapshot(meta.clone());
-        let handle = SnapshotHandle::local(&self.store, self.progress.group());
-        Ok(Snapshot { meta, handle })
-    }
+    let meta = progress.durable_meta();
+    progress.set_snapshot(meta.clone());
+    Ok(Snapshot { meta, data })
 }

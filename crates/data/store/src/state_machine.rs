@@ -8,11 +8,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt as _};
 use ranch_platform::host;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{LogId, SnapshotMeta, StoredMembership};
+use ranch_raft::{AppliedPosition, Entry, Snapshot};
 
 use crate::db::apply::applied::{decode_applied, nothing_applied};
 use crate::db::apply::machine::{ApplyResult, Machine, SHORT_ALIGNMENT};
@@ -29,23 +30,10 @@ use crate::meta::{MetaFeed, MetaMachine};
 use crate::read::reader::ShardReader;
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::shard::ShardMachine;
-use crate::snapshot::{Snapshot, SnapshotBuilder, SnapshotHandle};
+use crate::snapshot::{self, SnapshotHandle};
 
 /// Opens a machine from the rows in the database: at the start, and after a snapshot is installed.
 type OpenMachine = Arc<dyn Fn() -> Result<Box<dyn Machine>, StateError> + Send + Sync>;
-
-/// A committed entry of a group's log.
-#[derive(Clone, Debug)]
-pub struct Entry {
-    pub log_id: LogId,
-    pub payload: Payload,
-}
-
-impl Entry {
-    fn payload_bytes(&self) -> usize {
-        if let Payload::Normal(proposal) = &self.payload { proposal.len() } else { 0 }
-    }
-}
 
 /// The state machine of one group.
 pub struct StateMachine {
@@ -136,11 +124,6 @@ impl StateMachine {
         })
     }
 
-    /// The applied and durable indexes.
-    pub fn progress(&self) -> &Arc<Progress> {
-        &self.progress
-    }
-
     /// The most memory that a batch has held since the machine was opened, in bytes: its entries,
     /// the texts that they loaded, and its rows.
     pub fn batch_bytes_max(&self) -> usize {
@@ -159,46 +142,6 @@ impl StateMachine {
     /// The last applied entry, and the membership at that entry.
     pub fn applied(&self) -> &SnapshotMeta {
         &self.applied
-    }
-
-    /// Applies entries in batches. After each batch is written, calls `respond` with the result of
-    /// each entry that has a responder. The state machine must not be used after an error.
-    pub async fn apply<R>(
-        &mut self,
-        entries: impl Stream<Item = io::Result<(Entry, Option<R>)>> + Unpin,
-        respond: impl Fn(R, ApplyResult),
-    ) -> io::Result<()> {
-        let mut entries = entries.fuse();
-        let mut batch = ApplyBatch::default();
-        let mut answers = Vec::new();
-        let mut permit = None;
-        let mut next = entries.next().await;
-        while let Some(item) = next {
-            let (entry, responder) = item?;
-            if permit.is_none() && batch.bytes() + entry.payload_bytes() >= SLOW_BYTES {
-                // The semaphore is never closed, which is the only reason to fail.
-                permit = Arc::clone(&self.store.large_batches).acquire_owned().await.ok();
-            }
-            let answer = self.recording_damage(|machine| machine.apply_entry(entry, &mut batch))?;
-            if let Some(responder) = responder {
-                answers.push((responder, answer));
-            }
-            let full = batch.is_full();
-            next = if full { None } else { entries.next().now_or_never().flatten() };
-            // The answers to small entries do not wait for a large one.
-            let continues = matches!(&next, Some(Ok((entry, _))) if !self.begins_batch(entry)
-                && (permit.is_some() || entry.payload_bytes() < SLOW_BYTES));
-            if !continues {
-                let ended = std::mem::take(&mut batch);
-                self.recording_damage(|machine| machine.commit(ended))?;
-                permit = None;
-                answers.drain(..).for_each(|(responder, answer)| respond(responder, answer));
-            }
-            if next.is_none() {
-                next = entries.next().await;
-            }
-        }
-        Ok(())
     }
 
     /// Applies entries in as few batches as possible, outside of Raft: for tools and tests. Blocks
@@ -327,34 +270,85 @@ impl StateMachine {
         crash_point("state-after-apply-write");
         let changed = std::mem::take(&mut self.membership_changed);
         let membership = if changed { self.applied.membership.clone() } else { None };
-        self.progress.advance(last, membership);
+        self.progress.position().advance(last, membership);
         self.machine.publish();
         self.pause_at_barriers();
         Ok(())
     }
+}
 
-    /// Whether any applied entry is durable, so that a snapshot can be built without a flush.
-    pub fn has_durable_entries(&self) -> bool {
+impl ranch_raft::StateMachine for StateMachine {
+    type Output = ApplyResult;
+    type SnapshotData = SnapshotHandle;
+
+    fn position(&self) -> &Arc<AppliedPosition> {
+        self.progress.position()
+    }
+
+    /// Applies entries in batches, and responds after each batch is written.
+    async fn apply<R: Send>(
+        &mut self,
+        entries: impl Stream<Item = io::Result<(Entry, Option<R>)>> + Send + Unpin,
+        respond: impl Fn(R, ApplyResult) + Send,
+    ) -> io::Result<()> {
+        let mut entries = entries.fuse();
+        let mut batch = ApplyBatch::default();
+        let mut answers = Vec::new();
+        let mut permit = None;
+        let mut next = entries.next().await;
+        while let Some(item) = next {
+            let (entry, responder) = item?;
+            if permit.is_none() && batch.bytes() + entry.payload_bytes() >= SLOW_BYTES {
+                // The semaphore is never closed, which is the only reason to fail.
+                permit = Arc::clone(&self.store.large_batches).acquire_owned().await.ok();
+            }
+            let answer = self.recording_damage(|machine| machine.apply_entry(entry, &mut batch))?;
+            if let Some(responder) = responder {
+                answers.push((responder, answer));
+            }
+            let full = batch.is_full();
+            next = if full { None } else { entries.next().now_or_never().flatten() };
+            // The answers to small entries do not wait for a large one.
+            let continues = matches!(&next, Some(Ok((entry, _))) if !self.begins_batch(entry)
+                && (permit.is_some() || entry.payload_bytes() < SLOW_BYTES));
+            if !continues {
+                let ended = std::mem::take(&mut batch);
+                self.recording_damage(|machine| machine.commit(ended))?;
+                permit = None;
+                answers.drain(..).for_each(|(responder, answer)| respond(responder, answer));
+            }
+            if next.is_none() {
+                next = entries.next().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn can_build_snapshot(&self) -> bool {
         self.progress.durable_meta().last.is_some()
     }
 
-    /// With `flush`, the builder first makes all applied entries durable.
-    pub fn snapshot_builder(&self, flush: bool) -> SnapshotBuilder {
-        SnapshotBuilder::new(Arc::clone(&self.store), Arc::clone(&self.progress), flush)
+    fn build_snapshot(
+        &self,
+        flush: bool,
+    ) -> impl Future<Output = io::Result<Snapshot<SnapshotHandle>>> + Send + use<> {
+        snapshot::build(Arc::clone(&self.store), Arc::clone(&self.progress), flush).err_into()
     }
 
-    /// The last snapshot that was built or installed since the node started.
-    pub fn current_snapshot(&self) -> Option<Snapshot> {
+    fn current_snapshot(&self) -> Option<Snapshot<SnapshotHandle>> {
         let meta = self.progress.snapshot()?;
-        Some(Snapshot { meta, handle: SnapshotHandle::local(&self.store, self.group) })
+        Some(Snapshot { meta, data: SnapshotHandle::local(&self.store, self.group) })
     }
 
-    /// Replaces all rows of the group with those of a snapshot.
-    pub async fn install_snapshot(
+    fn can_install(handle: &SnapshotHandle) -> bool {
+        handle.is_current()
+    }
+
+    async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
         handle: SnapshotHandle,
-    ) -> Result<(), StateError> {
+    ) -> io::Result<()> {
         let store = Arc::clone(&self.store);
         let open_machine = Arc::clone(&self.open_machine);
         let group = self.group;
@@ -384,6 +378,7 @@ impl StateMachine {
 mod tests {
     use prost::Message as _;
     use ranch_proto::schema::{Command, ShardEntry};
+    use ranch_raft::StateMachine as _;
 
     use super::*;
     use crate::db::options::StateOptions;

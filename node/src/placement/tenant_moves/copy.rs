@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use prost::Message as _;
+use ranch_groups::ShardGroup;
 use ranch_platform::window::Window;
 use ranch_proto::GroupId;
 use ranch_proto::schema::{
     MoveProgress, MovedRows, move_progress::Stage, move_step::Step, reply, request,
     tenant_move::Phase,
 };
-use ranch_raft::ShardGroup;
 use ranch_store::{MovePass, MovePiece, TenantSource};
 
 use super::mover::{MoveError, Mover};

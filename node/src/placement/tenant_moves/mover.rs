@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use ranch_groups::ShardGroup;
 use ranch_proto::schema::{
     AdvanceTenantMove, MetaStatus, MoveReason, OpStatus, Request, TenantMove,
     advance_tenant_move::Step as Advance, meta_command::Action, move_step::Step, record::Entity,
     reply, request, tenant_move::Phase,
 };
 use ranch_proto::{GroupId, ShardError};
-use ranch_raft::ShardGroup;
 use ranch_store::StateError;
 
 use super::{MoverHandles, step_command};

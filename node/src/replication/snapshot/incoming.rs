@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use openraft::alias::SnapshotOf;
+use ranch_groups::GroupCore;
 use ranch_proto::schema::snapshot_part::Content;
 use ranch_proto::schema::{SnapshotHead, SnapshotPart, SnapshotReply};
-use ranch_raft::GroupCore;
 use ranch_raft::convert::{
     log_id_from_wire, snapshot_meta_from_wire, vote_from_wire, vote_to_wire,
 };

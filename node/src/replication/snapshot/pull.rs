@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ranch_groups::GroupCore;
 use ranch_platform::host;
 use ranch_proto::GroupId;
 use ranch_proto::schema::snapshot_part::Content;
@@ -14,7 +15,6 @@ use ranch_proto::schema::snapshot_request::Kind;
 use ranch_proto::schema::{
     SnapshotAnswer, SnapshotPart, SnapshotProgress, SnapshotQuery, SnapshotRequest,
 };
-use ranch_raft::GroupCore;
 use ranch_raft::convert::snapshot_meta_to_wire;
 use ranch_store::{
     SnapshotFault, SnapshotHandle, SnapshotLink, StateError, background, pull_snapshot,

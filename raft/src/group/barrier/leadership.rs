@@ -18,9 +18,8 @@ use tokio::time::{sleep, timeout};
 use super::votes::{Followers, VoteCheck, is_majority};
 use super::{APPLY_TIMEOUT, not_applied};
 use crate::convert::vote_to_wire;
-use crate::group::core::RaftHandle;
 use crate::group::members::Members;
-use crate::group::options::GroupOptions;
+use crate::group::options::CoreOptions;
 use crate::group::pending_proposals::PendingProposals;
 use crate::log::LatestVote;
 use crate::types::{LogId, TypeConfig, Vote};
@@ -48,8 +47,8 @@ pub(in crate::group) struct Leadership {
 
 impl Leadership {
     pub(in crate::group) fn new(
-        options: &GroupOptions,
-        raft: &RaftHandle,
+        options: &CoreOptions,
+        metrics: WatchReceiverOf<TypeConfig, Metrics>,
         latest_vote: &LatestVote,
         pending: &Arc<PendingProposals>,
         members: &Arc<dyn Members>,
@@ -57,7 +56,7 @@ impl Leadership {
         Self {
             replica: options.replica,
             lease: Duration::from_millis(options.config.election_timeout_max),
-            metrics: raft.metrics(),
+            metrics,
             latest_vote: latest_vote.clone(),
             pending: Arc::clone(pending),
             members: Arc::clone(members),

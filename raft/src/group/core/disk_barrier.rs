@@ -12,19 +12,20 @@ use openraft::type_config::TypeConfigExt as _;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::ShardError;
 
-use super::GroupCore;
+use super::Core;
+use crate::state_machine::StateMachine;
 use crate::types::{LogId, TypeConfig};
 
 /// Maximum wait on a LAN for a majority to store the committed entries.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl GroupCore {
-    /// As [`GroupCore::confirm_leadership`], but also waits until a majority that answers during
+impl<M: StateMachine> Core<M> {
+    /// As [`Core::confirm_leadership`], but also waits until a majority that answers during
     /// this call has all committed entries on disk. Call this before deleting data on the grounds
     /// that other replicas have it.
     ///
     /// # Errors
-    /// As [`GroupCore::read_barrier`], or when that majority does not store the entries in time.
+    /// As [`Core::read_barrier`], or when that majority does not store the entries in time.
     pub async fn disk_barrier(&self) -> Result<(), ShardError> {
         let began = TypeConfig::now();
         self.confirm_leadership().await?;

@@ -1,18 +1,18 @@
-//! Installs a received snapshot. It is a difference to the replica's rows, so no entry may be
-//! applied between the last check of these rows and the installation.
+//! Installs a received snapshot. It may be a difference to the replica's state, so no entry may be
+//! applied between the last check of that state and the installation.
 //!
 //! An entry is committed here by an append, or because this replica leads. A gate keeps appends
 //! out, and a replica that has become leader rejects the sender's vote.
 
 use openraft::alias::SnapshotOf;
 use ranch_proto::ShardError;
-use ranch_store::SnapshotHandle;
 use tokio::sync::RwLockReadGuard;
 
-use super::GroupCore;
+use super::Core;
+use crate::state_machine::StateMachine;
 use crate::types::{SnapshotMeta, TypeConfig, Vote};
 
-impl GroupCore {
+impl<M: StateMachine> Core<M> {
     /// Admits an append. The caller holds the guard until openraft has the append.
     pub fn admit_append(&self) -> Result<RwLockReadGuard<'_, ()>, ShardError> {
         let admitted = self.append_gate.try_read();
@@ -24,7 +24,7 @@ impl GroupCore {
         &self,
         vote: Vote,
         meta: SnapshotMeta,
-        received: SnapshotHandle,
+        received: M::SnapshotData,
     ) -> Result<Vote, ShardError> {
         let core = self.clone();
         // The task keeps the gate closed even if the caller leaves.
@@ -32,7 +32,7 @@ impl GroupCore {
             let _closed = core.append_gate.write().await;
             let committed = core.raft.with_raft_state(|it| it.local_committed().map(|id| id.index));
             let committed = committed.await.map_err(ShardError::stopped)?;
-            if committed > core.progress.applied_id().map(|id| id.index) || !received.is_current() {
+            if committed > core.applied.log_id().map(|id| id.index) || !M::can_install(&received) {
                 return Err(ShardError::unavailable("the replica has applied further entries"));
             }
             let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot: received };

@@ -6,13 +6,14 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use openraft::{LinearizerOption, ReadPolicy, ServerState};
 use ranch_platform::round_trip::stretch;
-use ranch_proto::{GroupId, NodeId, ReplicaId};
+use ranch_proto::{NodeId, ReplicaId};
 
-use super::{GroupCore, acked_ago};
+use super::{Core, acked_ago};
 use crate::group::heartbeats::{HeartbeatTick, LeaderState};
+use crate::state_machine::StateMachine;
 use crate::types::LogId;
 
-impl GroupCore {
+impl<M: StateMachine> Core<M> {
     /// Time after a message of its leader during which a follower refuses to vote for another
     /// candidate.
     #[must_use]
@@ -46,7 +47,7 @@ impl GroupCore {
         self.distances.shortest()
     }
 
-    /// As [`GroupCore::majority_round_trip`], but a long one of the last seconds, for timeouts.
+    /// As [`Core::majority_round_trip`], but a long one of the last seconds, for timeouts.
     #[must_use]
     pub fn majority_round_trip_max(&self) -> Duration {
         self.distances.long()
@@ -63,7 +64,7 @@ impl GroupCore {
         self.distances.update(metrics.membership_config.membership().get_joint_config(), measure);
     }
 
-    /// Sends a heartbeat if one is due. A shard sleeps only while all its members are on `ready`
+    /// Sends a heartbeat if one is due. A group sleeps only while all its members are on `ready`
     /// nodes.
     pub async fn send_heartbeat(&self, tick: HeartbeatTick, ready: &[NodeId]) {
         let Some(leader) = self.leader_state(ready) else { return };
@@ -84,7 +85,7 @@ impl GroupCore {
         let is_current = |(member, matched): (&u64, &Option<LogId>)| {
             matched.map(|id| id.index) == last && ready.contains(&ReplicaId(*member).node())
         };
-        let may_sleep = self.group != GroupId::META
+        let may_sleep = self.may_sleep
             && applied == last
             && metrics.replication.iter().flatten().all(is_current);
         let mut voters = metrics.membership_config.membership().voter_ids();

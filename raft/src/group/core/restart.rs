@@ -16,7 +16,8 @@ use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use openraft::vote::RaftLeaderId as _;
 
-use super::{GroupCore, GroupError};
+use super::{Core, GroupError};
+use crate::state_machine::StateMachine;
 use crate::types::{Entry, LeaderId, LogId, Membership, Proposal, Vote};
 
 /// Number of terms in an era: more than a group can use by elections.
@@ -24,13 +25,13 @@ const ERA_TERMS: u64 = 1_000_000_000;
 /// The leader id in the entries of a restart. No replica has this id.
 const NO_REPLICA: u64 = 0;
 
-impl GroupCore {
-    /// The first term of the era that follows the era of `term`.
-    #[must_use]
-    pub fn next_era(term: u64) -> u64 {
-        (term / ERA_TERMS + 1) * ERA_TERMS
-    }
+/// The first term of the era that follows the era of `term`.
+#[must_use]
+pub fn next_era(term: u64) -> u64 {
+    (term / ERA_TERMS + 1) * ERA_TERMS
+}
 
+impl<M: StateMachine> Core<M> {
     /// The term of this replica's latest vote.
     #[must_use]
     pub fn vote_term(&self) -> u64 {

@@ -7,12 +7,15 @@ use openraft::raft::ClientWriteResponse;
 use ranch_proto::timeline::SharedTimeline;
 use ranch_proto::{ReplicaId, ShardError};
 
-use super::{GroupCore, not_leader};
+use super::{Core, not_leader};
 use crate::group::pending_proposals::PendingWrite;
 use crate::responder::Responder;
+use crate::state_machine::StateMachine;
 use crate::types::{LeaderId, Proposal, TypeConfig};
 
-impl GroupCore {
+pub(in crate::group) type WriteResult = Result<ClientWriteResponse<TypeConfig>, ShardError>;
+
+impl<M: StateMachine> Core<M> {
     /// Proposes an entry with these writes, unless one of them has expired. The returned future
     /// resolves when the entry is applied here, and must be polled until then.
     ///
@@ -25,10 +28,7 @@ impl GroupCore {
         encode: Box<dyn FnOnce() -> Proposal + Send + '_>,
         writes: Vec<PendingWrite>,
         timelines: Vec<SharedTimeline>,
-    ) -> Result<
-        impl Future<Output = Result<ClientWriteResponse<TypeConfig>, ShardError>> + use<>,
-        ShardError,
-    > {
+    ) -> Result<impl Future<Output = WriteResult> + use<M>, ShardError> {
         let (leader, index_min) = self.next_entry()?;
         let entry = encode();
         let pending = self.pending.add(leader, index_min, writes);

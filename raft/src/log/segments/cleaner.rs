@@ -4,8 +4,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::MutexGuard;
+use ranch_disk::DiskSpace;
 use ranch_platform::atomic_file::sync_dir;
-use ranch_store::DiskSpace;
 
 use super::Segments;
 use super::appender::SPARES_MAX;

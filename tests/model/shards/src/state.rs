@@ -20,9 +20,10 @@ use ranch_proto::schema::{
 use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{Directory, GroupId, RequestId, ShardError};
+use ranch_raft::Entry;
 use ranch_store::{
-    ApplyResult, Entry, JobAction, LeaderTime, ShardReader, StateMachine, StateOptions, StateStore,
-    audit, is_postponed,
+    ApplyResult, JobAction, LeaderTime, ShardReader, StateMachine, StateOptions, StateStore, audit,
+    is_postponed,
 };
 use tempfile::TempDir;
 

@@ -10,7 +10,7 @@ use ranch_proto::schema::{
     tenant_move::Phase,
 };
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
-use ranch_raft::GroupCore;
+use ranch_raft::group::next_era;
 use ranch_sim::cluster::Host;
 use tokio::time::sleep;
 
@@ -284,7 +284,7 @@ fn no_change_reuses_the_epoch_of_a_lost_creation() {
         let term = lose_majority(ranch, &[first, second]).await;
 
         // The node writes this file before it records the recovery, so a folder delays the record.
-        let name = format!("before-recovery-{}.json", GroupCore::next_era(term));
+        let name = format!("before-recovery-{}.json", next_era(term));
         let obstacle = || ranch.cluster.data_dir(SURVIVOR.into()).join(&name);
         std::fs::create_dir(obstacle()).unwrap();
         ranch.start(SURVIVOR).await;

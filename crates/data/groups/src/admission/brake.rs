@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_proto::ShardError;
+use ranch_raft::group::Flow;
 use rustc_hash::FxHashMap;
 
-use super::{Flow, TURN_TIMEOUT};
+use super::TURN_TIMEOUT;
 
 /// Debt up to which a flow does not wait.
 const DEBT_FREE: Duration = Duration::from_millis(500);

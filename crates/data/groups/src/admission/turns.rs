@@ -13,9 +13,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use ranch_proto::ShardError;
+use ranch_raft::group::{FairQueue, Flow};
 use tokio::sync::oneshot;
-
-use super::fair_queue::{FairQueue, Flow};
 
 /// Maximum wait for a turn. It is shorter than a router's first attempt, so that the router gets a
 /// rejection, which leaves no doubt about the outcome.

@@ -2,6 +2,8 @@
 //!
 //! The constants are rounded from a release build on one core of an AMD EPYC. They need not be
 //! exact: only their ratios decide the order of requests, and queues also have a timeout.
+//!
+//! A small command never waits for a turn. It has at most 16 KiB, or 24 operations.
 
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use ranch_proto::CommandKind;
 use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{Command, measure_phext, move_step, op};
+use ranch_raft::group::SMALL_WORK_MAX;
 
 /// Work of one operation, without its text.
 const OPERATION: Duration = Duration::from_micros(10);
@@ -25,8 +28,6 @@ const REMOVAL: Duration = Duration::from_millis(2);
 const ROWS_PER_OPERATION: usize = 4;
 /// Minimum work of a step of a range operation, so that no further command joins its entry.
 const RANGE_MIN: Duration = Duration::from_millis(8);
-/// Maximum work of a small command, which never waits for a turn: 16 KiB, or 24 operations.
-pub(crate) const SMALL_MAX: Duration = Duration::from_micros(270);
 /// Maximum work of a light command: 128 KiB, or 200 operations. It takes turns with the heavier
 /// commands of its tenant instead of waiting behind them.
 pub(crate) const LIGHT_MAX: Duration = Duration::from_micros(2_100);
@@ -49,7 +50,7 @@ pub(crate) fn of_command(command: &Command) -> Duration {
     let bytes = || command.encoded_len() as u64;
     match command.kind() {
         // A job begins like a bulk command, so that it holds nothing while these wait.
-        _ if command.begins_job => SMALL_MAX + of_write(1, bytes()),
+        _ if command.begins_job => SMALL_WORK_MAX + of_write(1, bytes()),
         CommandKind::JobStep(step) => of_write(1, bytes()) + Duration::from_micros(step.work_us),
         CommandKind::Commit(commit) => {
             // The parts of an uploaded text are already stored as its rows, so they cost nothing.
@@ -73,7 +74,7 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             Some(move_step::Step::Rows(moved)) => {
                 // A light piece would overtake the earlier ones, and the target would refuse it.
                 let work = of_write(moved.rows.len() / ROWS_PER_OPERATION, bytes());
-                if work > SMALL_MAX { work.max(LIGHT_MAX + OPERATION) } else { work }
+                if work > SMALL_WORK_MAX { work.max(LIGHT_MAX + OPERATION) } else { work }
             }
             Some(move_step::Step::Release(_) | move_step::Step::Discard(_)) => REMOVAL,
             _ => of_write(1, bytes()),
@@ -119,7 +120,8 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
 #[cfg(test)]
 mod tests {
     use ranch_proto::schema::Op;
-    use ranch_proto::stage::CommandParts;
+    use ranch_proto::stage::{COMMAND_BYTES_MAX, CommandParts};
+    use ranch_raft::group::ENTRY_WORK_TARGET;
 
     use super::*;
 
@@ -134,8 +136,14 @@ mod tests {
             [(1, 16_000, true), (1, 20_000, false), (20, 100, true), (30, 1, false)]
         {
             let work = of_command(&command(operations, bytes));
-            assert_eq!(work <= SMALL_MAX, is_small, "{operations} of {bytes} bytes: {work:?}");
+            assert_eq!(work <= SMALL_WORK_MAX, is_small, "{operations} of {bytes} bytes: {work:?}");
         }
+    }
+
+    /// An entry takes no further command once it has reached its target.
+    #[test]
+    fn the_largest_command_cannot_make_an_entry_exceed_a_mebibyte() {
+        assert!(of_write(1, (1 << 20) - COMMAND_BYTES_MAX as u64) >= ENTRY_WORK_TARGET);
     }
 
     #[test]

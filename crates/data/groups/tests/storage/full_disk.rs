@@ -10,17 +10,17 @@ use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use prost::Message as _;
+use ranch_disk::DiskSpace;
 use ranch_proto::schema::{Command, Op, ShardEntry, op};
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{Coordinate, GroupId};
 use ranch_raft::TypeConfig;
-use ranch_raft::convert::entry_to_store;
+use ranch_raft::convert::entry_to_apply;
 use ranch_raft::log::{LogOptions, LogStore};
 use ranch_raft::types::{Entry, Proposal};
-use ranch_store::{DatabaseStatus, DiskSpace, StateMachine, StateOptions, StateStore};
+use ranch_store::{DatabaseStatus, StateMachine, StateOptions, StateStore};
 
 use crate::programs::skip;
-use crate::support::scratch;
 
 const GROUP: GroupId = GroupId(7);
 const TENANT: &str = "will";
@@ -30,7 +30,7 @@ struct Disk(tempfile::TempDir);
 
 impl Disk {
     fn mount() -> Option<Self> {
-        let dir = scratch();
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let mut mount = process::Command::new("mount");
         let mount = mount.args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).arg(dir.path());
         if !mount.output().is_ok_and(|output| output.status.success()) {
@@ -83,7 +83,7 @@ fn the_state_resumes_after_a_flush_without_space() {
     let options = StateOptions { write_buffer_bytes: 1 << 20, ..StateOptions::default() };
     let store = StateStore::open(disk.0.path(), options).unwrap();
     let (mut machine, reader) = StateMachine::shard(&store, GROUP).unwrap();
-    machine.replay([entry_to_store(&writing(0))]).unwrap();
+    machine.replay([entry_to_apply(&writing(0))]).unwrap();
     assert!(store.has_space_to_flush());
     disk.fill();
     assert!(!store.has_space_to_flush());
@@ -91,7 +91,7 @@ fn the_state_resumes_after_a_flush_without_space() {
     assert_eq!(store.status(), DatabaseStatus::AwaitsSpace);
     let revision = || reader.usage(TENANT).unwrap().revision;
     std::thread::scope(|scope| {
-        let applying = scope.spawn(|| machine.replay([entry_to_store(&writing(1))]));
+        let applying = scope.spawn(|| machine.replay([entry_to_apply(&writing(1))]));
         assert_eq!(revision(), 1, "reads continue");
         disk.free();
         applying.join().unwrap().unwrap();

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 /// The state machine, with blank entries for skipped indexes. The suite's fixtures skip some, but
 /// Raft never does, and the state machine rejects it.
 struct WithoutGaps {
-    machine: StateAdapter,
+    machine: StateAdapter<StateMachine>,
 }
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotHandle>;
@@ -41,7 +41,7 @@ fn fill_gap(
 
 impl RaftStateMachine<TypeConfig> for WithoutGaps {
     type SnapshotData = SnapshotHandle;
-    type SnapshotBuilder = SnapshotAdapter;
+    type SnapshotBuilder = SnapshotAdapter<SnapshotHandle>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.machine.applied_state().await
@@ -56,11 +56,11 @@ impl RaftStateMachine<TypeConfig> for WithoutGaps {
         self.machine.apply(Box::pin(filled)).await
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotAdapter> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
         self.machine.try_create_snapshot_builder(force).await
     }
 
-    async fn get_snapshot_builder(&mut self) -> SnapshotAdapter {
+    async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
         self.machine.get_snapshot_builder().await
     }
 

@@ -4,7 +4,6 @@ pub(super) mod base_level;
 mod blob_files;
 pub(super) mod compaction_trigger;
 pub(crate) mod deleted_rows;
-pub(crate) mod disk_space;
 pub(crate) mod erasure;
 pub(crate) mod file_check;
 pub(crate) mod last_marks;

@@ -1,5 +1,6 @@
 //! Settings of the state database: bounded memory first, then few bytes written, then speed.
 
+use ranch_disk::rocks;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedTablePinningTier, Cache, DBCompressionType,
     LruCacheOptions, MergeOperands, Options,
@@ -7,7 +8,6 @@ use rocksdb::{
 
 use crate::db::disk::base_level::{BASE_FILE_BYTES, BASE_LEVEL_BYTES};
 use crate::db::disk::range_compaction::COMPACTION_BYTES;
-use crate::rocks;
 
 /// Settings of a node's state database.
 #[derive(Clone, Copy, Debug)]

@@ -11,8 +11,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
+use ranch_disk::DamageMarker;
+use ranch_disk::rocks::metrics::{self, BACKGROUND_ERRORS};
 use ranch_platform::atomic_file;
 use ranch_platform::boot_clock::BootClocks;
+use ranch_platform::host;
 use ranch_platform::tenant_cache::TenantCache;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{LogId, MetricFamily};
@@ -34,9 +37,6 @@ use crate::db::write::changed_keys::KeyTrackers;
 use crate::db::write::writer::{DatabaseStatus, Writer};
 use crate::error::StateError;
 use crate::keys;
-use crate::rocks;
-use crate::rocks::damage::DamageMarker;
-use crate::rocks::metrics::{self, BACKGROUND_ERRORS};
 
 /// Format of the whole directory.
 const VERSION: u32 = 1;
@@ -103,7 +103,7 @@ impl StateStore {
         fs::create_dir_all(root).map_err(StateError::io("create", root))?;
         let database = root.join(DATABASE_DIR);
         check_version(root, &database)?;
-        let db = rocks::open(&options.database(), &database).map_err(|e| classify(root, e))?;
+        let db = open_database(&options.database(), &database).map_err(|e| classify(root, e))?;
         let store = Self::with_database(db, root, options, clocks);
         store.remove_stale_inboxes()?;
         Ok(store)
@@ -393,6 +393,19 @@ fn check_version(root: &Path, database: &Path) -> Result<(), StateError> {
         }
         Err(error) => Err(StateError::io("read", file)(error)),
     }
+}
+
+/// Opens the database in `path` and lowers the priority of its compactions.
+pub(crate) fn open_database(options: &rocksdb::Options, path: &Path) -> Result<DB, rocksdb::Error> {
+    if host::simulator().is_some() {
+        // A simulation turns off automatic compactions, because it could not repeat their timing.
+        let mut options = options.clone();
+        options.set_disable_auto_compactions(true);
+        return DB::open(&options, path);
+    }
+    let db = DB::open(options, path)?;
+    crate::background::lower_compaction_priority();
+    Ok(db)
 }
 
 /// Converts an error from opening the database into the [`StateError`] that names the right remedy.

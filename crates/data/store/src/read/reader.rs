@@ -101,7 +101,7 @@ impl ShardReader {
 
     /// Notifies of every change of [`ShardReader::applied`].
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
-        self.progress.watch()
+        self.progress.position().watch()
     }
 
     /// Index of the last entry whose effects are durable.

@@ -53,7 +53,7 @@ fn entries_of_a_newer_version_are_refused() {
     let index = meta.next;
     let newer = MetaEntry { version: FORMATS.max + 1, stamp_ms: 1, commands: Vec::new() };
     let payload = Payload::Normal(newer.encode_to_vec().into());
-    let entry = ranch_store::Entry { log_id: log_id(index), payload };
+    let entry = ranch_raft::Entry { log_id: log_id(index), payload };
     let error = meta.machine().replay([entry]).unwrap_err();
     let message = error.to_string();
     assert!(message.contains(&format!("cluster version {}", FORMATS.max + 1)), "{message}");

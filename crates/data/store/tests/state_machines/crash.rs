@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::process::{Command as Process, ExitStatus};
 
+use ranch_raft::StateMachine as _;
 use ranch_store::{StateError, StateMachine, StateStore};
 
 use crate::pull_support::Link;
@@ -108,7 +109,7 @@ fn apply(place: &Path) {
     std::process::abort();
 }
 
-fn appending(index: u64) -> ranch_store::Entry {
+fn appending(index: u64) -> ranch_raft::Entry {
     let mut command = command(vec![append("1.1.1/1.1.1/1.1.1", &format!("{index} "))]);
     command.request_id = vec![index as u8; 16].into();
     normal(index, &entry(index, vec![command]))

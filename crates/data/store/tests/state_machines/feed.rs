@@ -5,6 +5,7 @@ use ranch_proto::directory::{Directory, Update, WatchReceiver};
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{Record, RemoveKey, WatchEvent, WatchRequest, meta_command::Action};
+use ranch_raft::StateMachine as _;
 use ranch_store::{FeedPosition, MetaFeed};
 
 use crate::meta_support::*;
@@ -181,8 +182,8 @@ fn a_snapshot_restores_directory_feed_and_remembered_answers() {
     let mut target = Meta::new();
     let mut epochs = target.feed.epochs();
     block_on(async {
-        let snapshot = source.machine().snapshot_builder(true).build().await.unwrap();
-        target.machine().install_snapshot(&snapshot.meta, snapshot.handle).await.unwrap();
+        let snapshot = source.machine().build_snapshot(true).await.unwrap();
+        target.machine().install_snapshot(&snapshot.meta, snapshot.data).await.unwrap();
     });
     target.next = source.next;
     assert!(epochs.has_changed().unwrap());

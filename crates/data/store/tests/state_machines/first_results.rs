@@ -6,7 +6,8 @@ use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaIdempotency, MetaResult, MetaStatus};
 use ranch_proto::versions::FORMATS;
-use ranch_store::{Entry, IDEMPOTENCY_MS, MetaPreview, STEP_MAX_MS};
+use ranch_raft::Entry;
+use ranch_store::{IDEMPOTENCY_MS, MetaPreview, STEP_MAX_MS};
 
 use crate::meta_support::{Meta, add, bootstrap, command, entry, key};
 use crate::support::{log_id, rows};

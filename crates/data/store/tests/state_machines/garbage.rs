@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
+use ranch_disk::DiskSpace;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::{Command, Op, OpStatus, ShardEntry, TenantGeneration};
 use ranch_proto::versions::Feature;
-use ranch_store::{DiskSpace, StateOptions, StateStore, keys};
+use ranch_store::{StateOptions, StateStore, keys};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::journal::rows_of;

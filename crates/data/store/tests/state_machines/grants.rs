@@ -7,7 +7,7 @@ use ranch_proto::schema::{
     Role, TenantPurged, TenantRecord, entry::Payload, meta_command::Action, record::Entity,
 };
 use ranch_proto::versions::{FORMATS, Feature};
-use ranch_store::Entry;
+use ranch_raft::Entry;
 
 use crate::meta_support::{Meta, add, bootstrap, command, key, tenant};
 use crate::revocation::remove;

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ranch_disk::DamageMarker;
 use ranch_proto::schema::RowSlice;
 use ranch_store::keys::Kind;
-use ranch_store::{
-    DamageMarker, HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at, hash_slice_at,
-};
+use ranch_store::{HashAt, KindHash, StateHash, StateMachine, StateStore, hash_at, hash_slice_at};
 
 use crate::parts_support::{Leader, MIB, noise};
 use crate::support::*;

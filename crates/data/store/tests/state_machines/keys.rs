@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use ranch_proto::{Coordinate, GroupId};
-use ranch_store::keys::{self, KeyError, Kind, LogTag};
+use ranch_store::keys::{self, KeyError, Kind};
 
 use crate::arbitrary::coordinate;
 
@@ -72,52 +72,6 @@ fn state_keys_are_these_bytes() {
     ] {
         assert_eq!(key, expected);
     }
-}
-
-#[test]
-fn log_keys_are_these_bytes() {
-    let golden = |tag: u8, index: [u8; 8]| {
-        let mut key = vec![0, 0, 0, 0, 1, 2, 3, 4, tag];
-        key.extend_from_slice(&index);
-        key
-    };
-    let index = 0x0102_0304_0506_0708;
-    assert_eq!(keys::log_vote(SHARD).to_vec(), golden(1, [0; 8]));
-    assert_eq!(keys::log_purged(SHARD).to_vec(), golden(2, [0; 8]));
-    assert_eq!(keys::log_committed(SHARD).to_vec(), golden(3, [0; 8]));
-    assert_eq!(keys::log_entry(SHARD, index).to_vec(), golden(0x10, [1, 2, 3, 4, 5, 6, 7, 8]));
-    assert_eq!(keys::read_log(&keys::log_vote(SHARD)), Ok((SHARD, LogTag::Vote, 0)));
-    assert_eq!(keys::read_log(&keys::log_entry(SHARD, 9)), Ok((SHARD, LogTag::Entry, 9)));
-    let bounds = keys::log_entry_bounds(SHARD, 5, 9);
-    assert_eq!(bounds, (keys::log_entry(SHARD, 5), keys::log_entry(SHARD, 9)));
-}
-
-#[test]
-fn log_bounds_hold_one_group() {
-    for group in [GroupId(0), SHARD, GroupId(u32::MAX)] {
-        let (low, high) = keys::log_bounds(group);
-        let own =
-            [keys::log_vote(group), keys::log_entry(group, 0), keys::log_entry(group, u64::MAX)];
-        assert!(own.iter().all(|key| low <= *key && *key < high));
-        let next = GroupId(group.0.wrapping_add(1));
-        let foreign = keys::log_vote(next);
-        assert!(foreign >= high || foreign < low);
-    }
-}
-
-#[test]
-fn foreign_log_keys_are_refused() {
-    let entry = keys::log_entry(SHARD, 7);
-    assert_eq!(keys::read_log(&entry[..8]), Err(KeyError::Truncated { part: "tag" }));
-    assert_eq!(keys::read_log(&entry[..16]), Err(KeyError::Truncated { part: "index" }));
-    let longer = [&entry[..], b"x"].concat();
-    assert_eq!(keys::read_log(&longer), Err(KeyError::Overlong { part: "index" }));
-    let mut other = entry;
-    other[8] = 0x11;
-    assert!(matches!(keys::read_log(&other), Err(KeyError::Kind { found: 0x11, .. })));
-    other = entry;
-    other[3] = 1;
-    assert_eq!(keys::read_log(&other), Err(KeyError::GroupTooLarge));
 }
 
 #[test]

@@ -12,7 +12,8 @@ use ranch_proto::schema::{
     meta_command::Action, record::Entity as Is,
 };
 use ranch_proto::versions::FORMATS;
-use ranch_store::{ApplyResult, Entry, MetaFeed, StateMachine, StateStore};
+use ranch_raft::Entry;
+use ranch_store::{ApplyResult, MetaFeed, StateMachine, StateStore};
 
 use crate::support::{log_id, options, real_disk};
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use ranch_proto::schema::{SnapshotAnswer, SnapshotQuery};
+use ranch_raft::StateMachine as _;
 use ranch_store::{
     SnapshotFault, SnapshotHandle, SnapshotLink, SnapshotServer, StateError, StateStore,
     pull_snapshot,

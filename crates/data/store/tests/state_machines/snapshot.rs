@@ -7,7 +7,9 @@ use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
     CallMethod, Command, Membership, MethodCalls, OpStatus, ReplicaSet, SnapshotMeta, TenantCalls,
 };
-use ranch_store::{Entry, SnapshotFault, StateMachine};
+use ranch_raft::Entry;
+use ranch_raft::StateMachine as _;
+use ranch_store::{SnapshotFault, StateMachine};
 
 use crate::pull_support::{Link, pull};
 use crate::support::*;
@@ -153,9 +155,9 @@ fn a_built_snapshot_reports_what_is_on_disk() {
     let mut replica = Replica::new();
     replica.op(write(A, "a"));
     let build = |replica: &mut Replica, flush| {
-        block_on(replica.machine().snapshot_builder(flush).build()).unwrap().meta
+        block_on(replica.machine().build_snapshot(flush)).unwrap().meta
     };
-    assert!(!replica.machine().has_durable_entries(), "nothing is on disk yet");
+    assert!(!replica.machine().can_build_snapshot(), "nothing is on disk yet");
     assert!(replica.machine().current_snapshot().is_none());
     replica.store().flush_and_publish().unwrap();
     replica.op(write(A, "b"));

@@ -15,9 +15,9 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::{FORMATS, Feature};
+use ranch_raft::Entry;
 use ranch_store::{
-    ApplyResult, Entry, LeaderTime, ShardReader, SnapshotServer, StateMachine, StateOptions,
-    StateStore,
+    ApplyResult, LeaderTime, ShardReader, SnapshotServer, StateMachine, StateOptions, StateStore,
 };
 use rocksdb::perf::{PerfContext, PerfStatsLevel, set_perf_stats};
 

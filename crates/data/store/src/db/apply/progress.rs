@@ -3,12 +3,13 @@
 //! `durable` never exceeds `applied` and never decreases. The Raft log may be purged only up to
 //! `durable`, since the state has no write-ahead log of its own.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use ranch_proto::ids::{GroupId, ReplicaId};
-use ranch_proto::schema::{LogId, SnapshotMeta, StoredMembership};
-use tokio::sync::watch;
+use ranch_proto::schema::{LogId, SnapshotMeta};
+use ranch_raft::AppliedPosition;
 
 use crate::db::apply::applied::{last_index, members};
 use crate::db::apply::apply_barrier::ApplyBarriers;
@@ -17,10 +18,8 @@ use crate::db::apply::apply_barrier::ApplyBarriers;
 #[derive(Debug)]
 pub struct Progress {
     group: GroupId,
-    index: AtomicU64,
+    position: Arc<AppliedPosition>,
     visible_max: AtomicU64,
-    watch: watch::Sender<u64>,
-    applied: Mutex<SnapshotMeta>,
     durable: Mutex<SnapshotMeta>,
     snapshot: Mutex<Option<SnapshotMeta>>,
     barriers: ApplyBarriers,
@@ -29,13 +28,10 @@ pub struct Progress {
 impl Progress {
     /// Starts from the metadata found on disk.
     pub(crate) fn new(group: GroupId, found: SnapshotMeta) -> Self {
-        let index = index_of(&found);
         Self {
             group,
-            index: AtomicU64::new(index),
-            visible_max: AtomicU64::new(index),
-            watch: watch::Sender::new(index),
-            applied: Mutex::new(found.clone()),
+            position: Arc::new(AppliedPosition::new(found.clone())),
+            visible_max: AtomicU64::new(index_of(&found)),
             durable: Mutex::new(found),
             snapshot: Mutex::new(None),
             barriers: ApplyBarriers::default(),
@@ -46,14 +42,18 @@ impl Progress {
         self.group
     }
 
+    pub(crate) fn position(&self) -> &Arc<AppliedPosition> {
+        &self.position
+    }
+
     /// Index of the last entry that is applied and visible to readers; 0 before the first.
     pub fn applied(&self) -> u64 {
-        self.index.load(Ordering::Acquire)
+        self.position.index()
     }
 
     /// The id of that entry.
     pub fn applied_id(&self) -> Option<LogId> {
-        self.applied.lock().last
+        self.position.log_id()
     }
 
     /// Index of the last entry whose effects a reader may have seen. It is ahead of
@@ -65,11 +65,6 @@ impl Progress {
     /// Announces that the rows up to `meta` are about to become visible.
     pub(crate) fn begin_write(&self, meta: &SnapshotMeta) {
         self.visible_max.store(index_of(meta), Ordering::Release);
-    }
-
-    /// Notifies of every change of [`Progress::applied`].
-    pub fn watch(&self) -> watch::Receiver<u64> {
-        self.watch.subscribe()
     }
 
     /// Index of the last entry whose effects are durable; 0 if there is none.
@@ -85,43 +80,29 @@ impl Progress {
     /// Whether an applied entry is not durable yet.
     pub(crate) fn is_ahead_of_disk(&self) -> bool {
         let durable = last_index(&self.durable.lock());
-        last_index(&self.applied.lock()) > durable
+        self.applied_id().map(|id| id.index) > durable
     }
 
     /// The voters of the last applied membership. A joint membership can list one twice.
     pub fn voters(&self) -> Vec<ReplicaId> {
-        let applied = self.applied.lock();
+        let applied = self.applied_meta();
         let sets = members(&applied).into_iter().flat_map(|all| &all.voters);
         sets.flat_map(|set| &set.replicas).copied().map(ReplicaId).collect()
     }
 
     pub(crate) fn applied_meta(&self) -> SnapshotMeta {
-        self.applied.lock().clone()
+        self.position.meta()
     }
 
     pub(crate) fn durable_meta(&self) -> SnapshotMeta {
         self.durable.lock().clone()
     }
 
-    /// Publishes a batch that has been written, with its membership if it changed.
-    pub(crate) fn advance(&self, last: LogId, membership: Option<StoredMembership>) {
-        let index = last.index;
-        {
-            let mut applied = self.applied.lock();
-            applied.last = Some(last);
-            if membership.is_some() {
-                applied.membership = membership;
-            }
-        }
-        self.publish(index);
-    }
-
-    /// Publishes an installed snapshot, which is durable at once.
+    /// Publishes an installed snapshot, which is already durable.
     pub(crate) fn install(&self, meta: &SnapshotMeta) {
-        *self.applied.lock() = meta.clone();
         *self.durable.lock() = meta.clone();
         *self.snapshot.lock() = Some(meta.clone());
-        self.publish(index_of(meta));
+        self.position.install(meta);
     }
 
     /// Records that all entries up to `meta` are durable.
@@ -142,12 +123,6 @@ impl Progress {
         if snapshot.as_ref().is_none_or(|old| last_index(&meta) > last_index(old)) {
             *snapshot = Some(meta);
         }
-    }
-
-    fn publish(&self, index: u64) {
-        self.index.store(index, Ordering::Release);
-        // Unlike `send`, this does not fail without receivers.
-        self.watch.send_replace(index);
     }
 }
 

@@ -151,11 +151,12 @@ fn has_small_flushes(files: u64, mib: u64) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
+    use ranch_disk::DiskSpace;
+
     use rocksdb::{WaitForCompactOptions, WriteBatch};
     use xxhash_rust::xxh3::xxh3_64_with_seed;
 
     use super::*;
-    use crate::db::disk::disk_space::DiskSpace;
     use crate::db::options::StateOptions;
 
     /// Flushes rows of 4 KiB that do not compress, and waits for the compactions that follow.

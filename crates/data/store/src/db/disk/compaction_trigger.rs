@@ -5,7 +5,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::db::disk::disk_space::DiskSpace;
+use ranch_disk::DiskSpace;
+
 use crate::db::store::StateStore;
 use crate::error::StateError;
 

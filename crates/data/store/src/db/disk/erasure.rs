@@ -10,11 +10,11 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::OnceLock;
 
+use ranch_disk::DiskSpace;
 use ranch_proto::ids::GroupId;
 use rocksdb::WriteBatch;
 
 use crate::db::disk::blob_files::{self, Record};
-use crate::db::disk::disk_space::DiskSpace;
 use crate::db::disk::range_compaction::join_ranges;
 use crate::db::store::StateStore;
 use crate::error::StateError;

@@ -14,18 +14,18 @@ mod tests;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ranch_disk::DiskSpace;
+use ranch_disk::rocks::metrics::{BLOB_BYTES, BLOB_GARBAGE};
 use ranch_platform::host;
 
 pub(in crate::db) use self::policy::Urgency;
 use self::rewrite::RewrittenKeys;
 use crate::db::disk::blob_files::{self, BlobFile};
 use crate::db::disk::deleted_rows::DeletedRows;
-use crate::db::disk::disk_space::DiskSpace;
 use crate::db::options::StateOptions;
 use crate::db::store::StateStore;
 use crate::error::StateError;
 use crate::keys::Bounds;
-use crate::rocks::metrics::{BLOB_BYTES, BLOB_GARBAGE};
 
 /// Bytes written between two ticks from which the database is busy.
 const BUSY_BYTES: u64 = 2 << 20;
