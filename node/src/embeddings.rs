@@ -1,7 +1,7 @@
 //! Search by meaning: gets vectors for passages and for queries from the operator's model.
 //!
 //! Only the texts of tenants with `TenantRecord::embeddings` are sent. No write waits for the
-//! model, and a search waits only briefly. See docs/decisions/049.
+//! model, and a search waits only briefly. See docs/decisions/025.
 
 mod backlogs;
 mod endpoint;

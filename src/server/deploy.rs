@@ -1,7 +1,7 @@
 //! `ranch deploy` makes the machines of a `ranch.toml` match that file and this binary.
 //!
 //! It keeps no state of its own, and checks all machines before it changes any. A node that serves
-//! is only restarted by an upgrade's job, after the majority check. See decision 100.
+//! is only restarted by an upgrade's job, after the majority check. See decision 090.
 
 mod fleet;
 mod plan;

@@ -1,6 +1,6 @@
 //! Shares the disks among tenants: a tenant may write while it leaves a margin free that grows with
 //! its size. So the largest tenants are refused first, on whichever shards they live, and a leader
-//! needs to know only its own tenant and the voters' free space. See docs/decisions/097.
+//! needs to know only its own tenant and the voters' free space. See docs/decisions/010.
 //!
 //! Only leaders decide, before they propose. While all disks are ample, that takes no lock.
 

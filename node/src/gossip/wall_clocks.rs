@@ -1,4 +1,4 @@
-//! Derives the [agreed time](agreed_time) from the clocks of all nodes. Decision 091 has the rules.
+//! Derives the [agreed time](agreed_time) from the clocks of all nodes. Decision 032 has the rules.
 //!
 //! Even a majority can be wrong, so a shard needs more before it takes a long pause for real. A
 //! node vouches for its clock if the process has run for a while, and has not seen the clock jump.

@@ -363,7 +363,7 @@ impl Bootstrapper<'_> {
 }
 
 /// The number of shards of a new ranch whose `ranch.toml` names none. With fewer shards, more
-/// writes share a log entry, but fewer processors apply them: see docs/decisions/061.
+/// writes share a log entry, but fewer processors apply them: see docs/decisions/009.
 fn default_shards(nodes: usize, processors: usize) -> u32 {
     let leaders = (processors / PROCESSORS_PER_LEADER).clamp(1, LEADERS_MAX);
     ((nodes.max(PLANNED_NODES_MIN) * leaders) as u32).min(SHARDS_MAX)

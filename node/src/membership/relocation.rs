@@ -4,7 +4,7 @@
 //! Invariant: a node at a new address, on new hardware or with a damaged address book opens no
 //! replica and accepts no link before the members have agreed. It first asks them for signs of an
 //! original. It then takes a new generation, and waits until they have stored it, and so refuse
-//! links with any earlier machine. See docs/decisions/088.
+//! links with any earlier machine. See docs/decisions/016.
 
 use ranch_config::NodeConfig;
 use ranch_config::address_book::{ADDRESSES_FILE, AddressBook, Entry};

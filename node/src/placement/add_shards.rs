@@ -1,7 +1,7 @@
 //! Adds shards when the cluster has outgrown them, unless the operator has fixed their number. It
 //! proposes the same command as `ranch cluster set --shards`, and `growth.rs` moves the tenants.
 //!
-//! An upgrade alone never adds shards. See decision 073.
+//! An upgrade alone never adds shards. See decision 009.
 
 use std::collections::HashMap;
 

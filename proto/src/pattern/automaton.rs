@@ -4,7 +4,7 @@
 //! The method is Shift-And (Baeza-Yates and Gonnet, 1992): each literal byte of the pattern is a
 //! state of a nondeterministic automaton, and one machine instruction advances 64 states. Nodes and
 //! routers parse up to 64 patterns for each request, so the automaton must be small and built in
-//! one pass. See docs/decisions/051.
+//! one pass. See docs/decisions/045.
 
 use super::words::Word;
 use crate::coordinate::PATH_BYTES_MAX;

@@ -1,5 +1,5 @@
 //! Decides whether a replica is ready to take over the leadership, or to vote. Every planned
-//! transfer and every change of voters asks here first. See decision 080.
+//! transfer and every change of voters asks here first. See decision 075.
 //!
 //! The leader observes the replica while writes continue, so a refusal costs clients nothing. A
 //! count of entries would say little: a few of them can take minutes on a slow link.

@@ -17,7 +17,7 @@
 //! keeps no more entries for it during and after its snapshots than for any other member. That does
 //! not apply while the leader slows its writes down for the member.
 //!
-//! Erasures and low disk space override what absent members need. See decision 022.
+//! Erasures and low disk space override what absent members need. See decision 002.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Plans the edits that keep links intact during a move. See docs/decisions/048.
+//! Plans the edits that keep links intact during a move. See docs/decisions/038.
 //!
 //! The planner asks the shard for the scrolls that the move concerns, by their link keys. It reads
 //! the notes among them, and then follows the changes of the phext until the shard accepts the

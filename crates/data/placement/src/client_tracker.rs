@@ -1,5 +1,5 @@
 //! Decides which replicas of each shard are near its clients. The plan of the cluster then prefers
-//! one of them as the leader. Decision 060 has the reasons.
+//! one of them as the leader. Decision 009 has the reasons.
 //!
 //! A choice changes only if another leader would have paid in several rounds in a row. Each further
 //! change needs twice as many rounds, so clients that alternate between sites are followed only a

@@ -2,7 +2,7 @@
 //!
 //! The mark `NodeRecord.lost` is the only state. It makes a node unavailable to the plan
 //! (`shard_moves.rs`) and to the choice of voters (`meta_voters.rs`), but removes nothing: a
-//! replica or a vote stays until another node has taken it. Decision 101 has the reasons.
+//! replica or a vote stays until another node has taken it. Decision 009 has the reasons.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

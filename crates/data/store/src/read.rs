@@ -2,7 +2,7 @@
 //!
 //! - A page ends after a slice of work, and advances by at least one row. Its cursor can name a
 //!   scroll outside the key's scope, so routers never pass it to a client.
-//! - A file's bytes reach only requests that ask for files. See decision 046.
+//! - A file's bytes reach only requests that ask for files. See decision 031.
 
 mod abandoned;
 pub(crate) mod appended_texts;

@@ -2,7 +2,7 @@
 //!
 //! Building a snapshot costs nothing: it only reports up to where the state of this node is
 //! durable, which is how far the log may be purged. A replica that needs the rows [pulls](pull)
-//! those that differ from the leader's [`server`]; see docs/decisions/072.
+//! those that differ from the leader's [`server`]; see docs/decisions/019.
 
 mod audit;
 mod block_list;

@@ -1,5 +1,5 @@
 //! R6, R7: leadership transfers, membership changes and tenant moves never make writes wait for a
-//! slow replica. See decision 080.
+//! slow replica. See decision 075.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! The inbox of a group holds the changes that an unfinished snapshot makes to its rows. It
-//! outlives transfers and restarts; see docs/decisions/072.
+//! outlives transfers and restarts; see docs/decisions/019.
 //!
 //! New parts are stored under their final keys, each with a receipt. All other changes are in
 //! [`Tables`]. The group's own rows do not change while it has an inbox.

@@ -1,4 +1,4 @@
-//! Chooses what a full history drops next. See decision 071.
+//! Chooses what a full history drops next. See decision 029.
 //!
 //! 1. Scrolls that were deleted in the last day are [protected](super::protection), as long as they
 //!    fit in the budget without its reserve.

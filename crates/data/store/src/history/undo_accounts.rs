@@ -1,4 +1,4 @@
-//! Keeps what keys without the right to erase have replaced or deleted. See decision 098.
+//! Keeps what keys without the right to erase have replaced or deleted. See decision 029.
 //!
 //! Each change of such a key names an account, and is charged to it until the change leaves the
 //! journal. The history's budget grows by all charges, and a charged command drops only expired

@@ -1,4 +1,4 @@
-//! The rows of a tenant's vectors. See docs/decisions/049.
+//! The rows of a tenant's vectors. See docs/decisions/025.
 //!
 //! ```text
 //! state  = 0x01, then the message VectorState

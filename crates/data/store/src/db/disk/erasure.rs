@@ -2,7 +2,7 @@
 //!
 //! A purge, a history erasure, the removal of a replica and a snapshot hide rows. Each marks its
 //! ranges in the same write or before it, so that a crash loses no mark. Marks belong to the node,
-//! not to a group. The node erases all marked ranges together; see docs/decisions/034.
+//! not to a group. The node erases all marked ranges together; see docs/decisions/017.
 //!
 //! An erasure also marks [the sources of earlier moves](crate::scrolls::move_sources). Before
 //! cluster version 8, no row records these, so each move marks its own source.

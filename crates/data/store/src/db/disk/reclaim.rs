@@ -1,4 +1,4 @@
-//! Reclaims the disk space of deleted and replaced rows; see docs/decisions/070.
+//! Reclaims the disk space of deleted and replaced rows; see docs/decisions/017.
 //!
 //! A compaction drops such rows from the tables, which turns their large values into garbage in
 //! blob files. `RocksDB` deletes a blob file once it is all garbage. To free a file sooner, the
