@@ -8,11 +8,15 @@ use ranch_chaos::ranch::ADMIN_KEY;
 
 use crate::support::ranch_with;
 
+/// Examples that the reference only links to. They continue from the state that it leaves.
+const ADMIN_EXAMPLES: &str = include_str!("admin-examples.txt");
+
 /// The `curl` lines of the reference, each with its documented response.
 fn examples() -> Vec<(String, String)> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/api.md");
     let text = fs::read_to_string(page).unwrap();
     let blocks = text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks = blocks.chain([ADMIN_EXAMPLES]);
     let lines = blocks.flat_map(str::lines).filter(|line| line.starts_with("curl "));
     lines
         .map(|line| {
