@@ -27,24 +27,18 @@ const REMAINING: &[(&str, &[&str])] = &[
     ("shard/range.rs", &["Operations", "CompleteRestores", "ErasureAcrossMoves"]),
     ("shard/range/erasure.rs", &["ErasureAcrossMoves"]),
     ("shard/recovery.rs", &["LossMarks", "SetAside"]),
-    ("shard/scroll_executor.rs", &["PhextChanges", "Parts"]),
-    ("shard/scroll_executor/expiry.rs", &["TextRows", "CompleteUndo"]),
+    ("shard/repeats.rs", &["TextRows"]),
+    ("shard/scroll_executor.rs", &["KeptReads"]),
     (
-        "shard/scroll_executor/ranges.rs",
-        &["LiteralPaths", "ErasureAcrossMoves", "Parts", "MoveSources"],
+        "shard/scroll_executor/plan_run.rs",
+        &["MoveSources", "LiteralPaths", "ErasureAcrossMoves", "Parts"],
     ),
     (
-        "shard/scroll_executor/recording.rs",
-        &[
-            "KeptPrefixes",
-            "ProtectedDeletions",
-            "Parts",
-            "KeptPrefixes",
-            "ProtectedDeletions",
-            "HistoryShares",
-        ],
+        "shard/scroll_executor/retention.rs",
+        &["ProtectedDeletions", "Parts", "KeptPrefixes", "ProtectedDeletions", "HistoryShares"],
     ),
-    ("shard/scroll_executor/repeated_reads.rs", &["KeptReads", "KeptReads"]),
+    ("shard/scroll_executor/scroll_change.rs", &["Parts", "KeptPrefixes"]),
+    ("shard/scroll_executor/transaction.rs", &["CompleteUndo", "PhextChanges"]),
     ("shard/scroll_executor/uploads.rs", &["UploadEviction"]),
 ];
 

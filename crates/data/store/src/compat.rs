@@ -10,6 +10,7 @@ pub(crate) mod copies;
 pub(crate) mod entries;
 pub(crate) mod ranges;
 pub(crate) mod rules;
+pub(crate) mod shared_paths;
 pub(crate) mod shares;
 pub(crate) mod staged_texts;
 pub(crate) mod tails;

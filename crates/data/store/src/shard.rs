@@ -3,7 +3,7 @@
 //! A command that the fence of its tenant admits (see [`moving`]) is checked in this order:
 //! 1. A command for a purged generation of a tenant is refused. A purge deletes all rows of its
 //!    tenant.
-//! 2. If its request id was seen within the window, the command gets its first answer again.
+//! 2. If its request id was seen within the window, the command [repeats] its first answer.
 //!    Refusals are remembered too: an answer must stay true, so a late duplicate in the log must
 //!    not succeed where its first copy was refused. Commands that only read are not remembered. A
 //!    command older than the window is refused, because it may have been applied; see [`dedup`].
@@ -18,10 +18,6 @@
 //! A command too large for one log entry arrives in parts, see [`staging`]. The entry that commits
 //! it applies these rules to the whole command, under the command's original request id. A command
 //! that would take more than a few milliseconds runs as a [`job`], with the same rules.
-//!
-//! When a command is repeated, its reads return their first texts: from the scrolls while these
-//! have the same revisions, and then from [`kept_reads`]. If a text is gone, its read answers
-//! `OP_ABORTED` rather than a later text.
 //!
 //! # Kinds of rows
 //!
@@ -55,6 +51,7 @@ pub(crate) mod outcome;
 mod quota;
 pub(crate) mod range;
 mod recovery;
+mod repeats;
 pub(crate) mod scroll_executor;
 pub(crate) mod staging;
 mod tenant_clocks;
@@ -101,6 +98,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::Feature;
 use range::RangeHandler;
+use repeats::repeat_answer;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
@@ -177,7 +175,7 @@ impl ShardMachine {
         Ok(Self {
             store: Arc::clone(store),
             group,
-            executor: ScrollExecutor::open(store, group, totals, waiters)?,
+            executor: ScrollExecutor::open(store, group, totals)?,
             changes_state: ChangesState::load(store, group)?,
             clock,
             calls: CallCounters::new(Arc::clone(store), group),
@@ -249,7 +247,7 @@ impl ShardMachine {
             }
         }
         self.jobs.note_write(command, batch);
-        self.executor.is_history_needed = self.jobs.need_history(command);
+        self.executor.retention.is_history_needed = self.jobs.need_history(command);
         if let Some(confirmed_ms) = command.confirmed_time_ms.filter(|_| command.expire_history) {
             self.clock.confirm(confirmed_ms);
         }
@@ -344,7 +342,7 @@ impl ShardMachine {
             (Stage(_) | Cancel(_) | Trial(_) | Vectors(_), Some(id)) => (id, false),
             _ => return Ok(None),
         };
-        if !self.executor.is_current(&command.tenant, generation_of(command))? {
+        if !self.executor.tenants.is_current(&command.tenant, generation_of(command))? {
             return Ok(Some(refuse(command, OpStatus::OpTenantGone)));
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
@@ -402,7 +400,7 @@ impl ShardMachine {
         if !self.executor.prepare(&outline, batch)? {
             return Ok(postponed());
         }
-        Ok(first_answer(self.executor.try_out(&outline, &trial.text_bytes, time.stamp_ms)?))
+        Ok(first_answer(self.executor.try_out(&outline, &trial.text_bytes, None, time.stamp_ms)?))
     }
 
     /// Runs a command of an upload. Only those with `sent_after` are remembered. The others may be
@@ -539,7 +537,7 @@ impl ShardMachine {
         }
         let results = self.executor.run(command, time, batch)?;
         if writes(command) {
-            self.executor.keep_reads(&command.tenant, &results, time, batch)?;
+            self.executor.kept_reads(&command.tenant).keep(&results, time.age_ms, batch)?;
         }
         Ok(results)
     }
@@ -558,7 +556,7 @@ impl ShardMachine {
             if self.fences.is_changing(tenant) || self.fences.get(tenant).check(tenure).is_err() {
                 let status = OpStatus::OpAborted.into();
                 moving.push(OpResult { status, revision, ..OpResult::default() });
-            } else if self.executor.is_current(tenant, calls.generation)? {
+            } else if self.executor.tenants.is_current(tenant, calls.generation)? {
                 self.calls.record(calls, stamp_ms)?;
             }
         }
@@ -577,12 +575,11 @@ impl ShardMachine {
         if !is_tenant_id(tenant) {
             return Ok(());
         }
-        self.executor.with_contents(tenant, batch, |it| it.end_idle_uploads(time.stamp_ms))?;
-        self.executor.continue_trim(tenant, time.expiry, batch)?;
+        self.executor.clean_up(tenant, time, batch)?;
         if self.executor.format().drops_abandoned_parts() {
             self.staging.drop_abandoned(tenant, time.age_ms, batch);
         }
-        if !self.executor.is_entry_full() && !self.executor.is_purged(tenant) {
+        if !self.executor.is_entry_full() && !self.executor.tenants.is_purged(tenant) {
             self.executor.kept_reads(tenant).drop_expired(time.age_ms, batch)?;
         }
         self.drop_copies(tenant, ids, time.stamp_ms, batch)
@@ -592,7 +589,8 @@ impl ShardMachine {
     /// meantime.
     fn purge(&mut self, command: &Command, batch: &mut ApplyBatch) -> Result<(), StateError> {
         let tenant = command.tenant.as_str();
-        let Some(usage) = self.executor.end_generation(tenant, generation_of(command))? else {
+        let (generation, format) = (generation_of(command), self.executor.format());
+        let Some(usage) = self.executor.tenants.end_generation(tenant, generation, format)? else {
             return Ok(());
         };
         for bounds in keys::tenant_rows(self.group, tenant) {
@@ -681,7 +679,7 @@ impl Machine for ShardMachine {
             self.waiters.wake_all();
         }
         self.fences.publish(&self.waiters);
-        self.executor.publish();
+        self.executor.publish(&self.waiters);
     }
 }
 
@@ -738,36 +736,6 @@ fn assembled(command: &Command, encoded: Bytes) -> Option<Command> {
     whole.drop_history = command.drop_history;
     whole.history_ms = command.history_ms;
     Some(whole)
-}
-
-/// Repeats the first answer to a command.
-fn repeat_answer(
-    executor: &mut ScrollExecutor,
-    command: &Command,
-    outcome: &Outcome,
-) -> Result<CommandResult, StateError> {
-    if outcome.ops().len() != command.ops.len() {
-        // A different command with the same request id, so not a retry.
-        return Ok(refuse(command, OpStatus::OpInvalid));
-    }
-    let mut results = Vec::with_capacity(command.ops.len());
-    for (op, first) in command.ops.iter().zip(outcome.ops()) {
-        let mut result = first.result();
-        let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
-        if read && result.revision != 0 {
-            match executor.read_again(&command.tenant, op, result.revision)? {
-                Some(OpResult { text, media_type, attributes, .. }) => {
-                    result = OpResult { text, media_type, attributes, ..result };
-                }
-                None => result.status = OpStatus::OpAborted.into(),
-            }
-        }
-        if result.status == OK {
-            result = executor.repeated_with_ttl(&command.tenant, op, result)?;
-        }
-        results.push(result);
-    }
-    Ok(repeated_answer(results))
 }
 
 /// Answers a commit whose parts are missing. The read operations were in those parts, so a repeated

@@ -45,7 +45,7 @@ pub(crate) fn advance(
         executor.tenants.pin_history(past.tenant, time.expiry)?;
     }
     progress::complete(&plan, state, progress);
-    executor.run_plan(command, past, &plan, copies.texts, time, batch)
+    executor.run_plan(command, (past, &plan), copies.texts, None, time, batch)
 }
 
 /// Erases the next versions at one address, newest first, as shards do before

@@ -14,96 +14,41 @@
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::Op;
 
-use super::{Run, ScrollChange, ScrollExecutor, TextChange};
+use crate::db::totals::totals_rows::UsageRow;
 use crate::error::StateError;
-use crate::scrolls::batch_scrolls::ScrollMeta;
+use crate::shard::scroll_executor::scroll_loader::ScrollLoader;
 
-/// The slots of the scrolls that the path of an operation leads to.
-pub(super) struct PathSlots {
-    /// The path's own scroll, which may not exist.
-    pub(super) own: usize,
-    /// The scroll that the path shares with others, if its own does not exist.
-    pub(super) shared: Option<usize>,
+/// Finds the scroll that the path of an operation shares with others.
+pub(crate) fn find_shared(
+    loader: &mut ScrollLoader,
+    tenant: &str,
+    usage: &UsageRow,
+    op: &Op,
+    with_text: bool,
+) -> Result<Option<usize>, StateError> {
+    let Some(slot) = find_legacy(loader, tenant, usage, op, with_text)? else { return Ok(None) };
+    let scroll = loader.scrolls.meta(slot);
+    let legacy = Coordinate::legacy_key(&op.coordinate).unwrap_or_default();
+    Ok(scroll.is_some_and(|scroll| usage.is_shared(&legacy, scroll.revision)).then_some(slot))
 }
 
-impl PathSlots {
-    /// The scroll that clients see at the path.
-    pub(super) fn visible(&self) -> usize {
-        self.shared.unwrap_or(self.own)
+/// Finds the coordinate at which earlier versions stored the operation's path, if that
+/// coordinate differs and the tenant has scrolls from those versions.
+pub(crate) fn find_legacy(
+    loader: &mut ScrollLoader,
+    tenant: &str,
+    usage: &UsageRow,
+    op: &Op,
+    with_text: bool,
+) -> Result<Option<usize>, StateError> {
+    if op.own_scroll_only
+        || !Coordinate::is_path_key(&op.coordinate)
+        || !usage.may_have_shared_scrolls()
+    {
+        return Ok(None);
     }
-}
-
-impl ScrollExecutor {
-    /// Finds the scroll of an operation.
-    pub(super) fn locate(
-        &mut self,
-        tenant: &str,
-        op: &Op,
-        with_text: bool,
-    ) -> Result<PathSlots, StateError> {
-        let own = self.find(tenant, &op.phext, &op.coordinate, with_text)?;
-        let exists = self.scrolls.meta(own).is_some();
-        let shared = if exists { None } else { self.find_shared(tenant, op, with_text)? };
-        Ok(PathSlots { own, shared })
-    }
-
-    /// Finds the scroll that the path of an operation shares with others.
-    pub(super) fn find_shared(
-        &mut self,
-        tenant: &str,
-        op: &Op,
-        with_text: bool,
-    ) -> Result<Option<usize>, StateError> {
-        let Some(slot) = self.find_legacy(tenant, op, with_text)? else { return Ok(None) };
-        let usage = self.tenants.usage(tenant)?;
-        let scroll = self.scrolls.meta(slot);
-        let legacy = Coordinate::legacy_key(&op.coordinate).unwrap_or_default();
-        Ok(scroll.is_some_and(|scroll| usage.is_shared(&legacy, scroll.revision)).then_some(slot))
-    }
-
-    /// Finds the coordinate at which earlier versions stored the operation's path, if that
-    /// coordinate differs and the tenant has scrolls from those versions.
-    pub(super) fn find_legacy(
-        &mut self,
-        tenant: &str,
-        op: &Op,
-        with_text: bool,
-    ) -> Result<Option<usize>, StateError> {
-        if op.own_scroll_only || !Coordinate::is_path_key(&op.coordinate) {
-            return Ok(None);
-        }
-        let usage = self.tenants.usage(tenant)?;
-        if !usage.may_have_shared_scrolls() {
-            return Ok(None);
-        }
-        Coordinate::legacy_key(&op.coordinate)
-            .filter(|coordinate| usage.shared_until(coordinate) != Some(0))
-            .map(|coordinate| self.find(tenant, &op.phext, &coordinate, with_text))
-            .transpose()
-    }
-
-    /// Detaches a shared scroll from all paths except its owner, by giving it a new revision. Only
-    /// scrolls with old revisions count as shared.
-    pub(super) fn detach_shared(
-        &mut self,
-        run: &mut Run<'_>,
-        op: &Op,
-        slot: usize,
-    ) -> Result<(), StateError> {
-        let before = self.scrolls.meta(slot).ok_or(StateError::IncompleteScroll)?;
-        let text = if self.scrolls.is_in_rows(slot) {
-            TextChange::Keep
-        } else {
-            TextChange::Replace(self.scrolls.text(&self.pending, slot)?.unwrap_or_default())
-        };
-        let revision = self.tenants.get(run.tenant).revision + 1;
-        let change = ScrollChange {
-            slot,
-            before: Some(before),
-            after: ScrollMeta { revision, ..before },
-            text,
-        };
-        let op = Op { media_type: self.scrolls.scroll_type(slot).to_wire(), ..op.clone() };
-        self.apply_change(run, &op, change)
-    }
+    Coordinate::legacy_key(&op.coordinate)
+        .filter(|coordinate| usage.shared_until(coordinate) != Some(0))
+        .map(|coordinate| loader.find(tenant, &op.phext, &coordinate, with_text))
+        .transpose()
 }

@@ -30,9 +30,9 @@ pub(crate) fn commit(
     };
     let op = Op { kind: Kind::Write.into(), text: text.start.clone(), restored: None, ..write };
     let whole = Command { ops: vec![op], commit: None, ..command.clone() };
-    shard.executor.replace_upload(Some(text));
+    shard.executor.staged_text = Some(text);
     let result = shard.run(&whole, id, time, batch)?;
-    let keeps_parts = shard.executor.replace_upload(None).is_none();
+    let keeps_parts = shard.executor.staged_text.take().is_none();
     if !is_postponed(&result) {
         shard.staging.remove(&command.tenant, commit, keeps_parts, batch);
     }

@@ -368,7 +368,7 @@ impl ShardReader {
     }
 
     /// The key of the body that a path leads to: its own, or if there is none, the body of a scroll
-    /// that it shares with other paths (see `shard/scroll_executor/compat.rs`).
+    /// that it shares with other paths (see `compat/shared_paths.rs`).
     fn body_key(
         &self,
         view: &View<'_>,

@@ -68,6 +68,7 @@ struct Applying<'a> {
     /// The job's command, without its operations.
     command: &'a Command,
     rows: &'a JobRows,
+    context: StepContext,
     time: EntryTime,
 }
 
@@ -183,7 +184,16 @@ impl JobHandler<'_> {
         let command = plan.command.as_ref().ok_or(MALFORMED)?;
         let rows = &JobRows::new(self.group, tenant, &job)?;
         let time = EntryTime { stamp_ms: job.stamp_ms, ..time };
-        let mut applying = Applying { job: &mut job, command, rows, time };
+        let usage = UsageRow::decode(&job.usage)?;
+        let context = StepContext {
+            used_before: usage.used_bytes(),
+            used_after: plan.used_after,
+            is_checked: !command.independent,
+            read_bytes: job.read_bytes,
+            keeps_history: range_steps::reads_history(command, &usage) && plan.range_end.is_none(),
+            needs_trim: job.deferred_trims > 0,
+        };
+        let mut applying = Applying { job: &mut job, command, rows, context, time };
         let result = run_blocking(|| self.run_step(&mut applying, &plan, batch))?;
         let has_ended = result.job() == JobState::JobEnded;
         if !is_postponed(&result) {
@@ -206,17 +216,6 @@ impl JobHandler<'_> {
         plan: &StepPlan,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let usage = UsageRow::decode(&step.job.usage)?;
-        let keeps_history =
-            range_steps::reads_history(step.command, &usage) && plan.range_end.is_none();
-        self.executor.step = Some(StepContext {
-            used_before: usage.used_bytes(),
-            used_after: plan.used_after,
-            is_checked: !step.command.independent,
-            read_bytes: step.job.read_bytes,
-            keeps_history,
-            needs_trim: step.job.deferred_trims > 0,
-        });
         let results = match &plan.action {
             Some(Action::Changes(changes)) => {
                 self.apply_changes(step, changes, batch)?.then(Vec::new)
@@ -225,7 +224,7 @@ impl JobHandler<'_> {
             Some(Action::LongOp(long)) => self.apply_long_op(step, long, batch)?,
             None => Some(Vec::new()),
         };
-        let needs_trim = self.executor.step.take().is_some_and(|it| it.needs_trim);
+        let StepContext { needs_trim, keeps_history, .. } = step.context;
         let Some(results) = results else { return Ok(postponed()) };
         step.job.steps += 1;
         if !plan.cursor.is_empty() {

@@ -19,6 +19,7 @@ use ranch_proto::limit::Limit;
 use ranch_proto::schema::OpResult;
 
 use super::idempotency_keys::IDEMPOTENCY_MS;
+use super::scroll_executor::entry_load::EntryLoad;
 use super::{Clock, STEP_MAX_MS};
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
@@ -102,22 +103,19 @@ pub(super) struct KeptReads<'a> {
     pub(super) rows: &'a mut PendingRows,
     pub(super) group: GroupId,
     pub(super) tenant: &'a str,
-    /// The bytes that the current entry has loaded.
-    pub(super) entry_bytes: &'a mut u64,
+    pub(super) load: &'a mut EntryLoad,
+    /// Whether the current entry's cluster version keeps reads.
+    pub(super) is_enabled: bool,
 }
 
 impl KeptReads<'_> {
-    pub(super) fn is_empty(&self) -> Result<bool, StateError> {
-        Ok(self.totals()?.is_none())
-    }
-
     /// Whether the tenant has reached its limit. The last command may exceed it by what it reads.
     pub(super) fn is_full(&self, quota_bytes: Option<u64>) -> Result<bool, StateError> {
         let limit = quota_bytes.unwrap_or(BYTES_MAX).clamp(BYTES_MIN, BYTES_MAX);
         Ok(self.totals()?.is_some_and(|totals| totals.bytes >= Limit::KeptReadBytes.of(limit)))
     }
 
-    /// Keeps the texts among a command's results.
+    /// Keeps the texts among the results of a command that also writes.
     pub(super) fn keep(
         &mut self,
         results: &[OpResult],
@@ -125,14 +123,14 @@ impl KeptReads<'_> {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let mut reads = results.iter().filter(|result| result.text.is_some()).peekable();
-        if reads.peek().is_none() {
+        if !self.is_enabled || reads.peek().is_none() {
             return Ok(());
         }
         let mut totals = self.totals()?.unwrap_or_default().advanced(self.group, age_ms);
         let period = totals.periods().next().unwrap_or_default();
         for read in reads {
             let key = keys::kept_read(self.group, self.tenant, period, read.revision);
-            *self.entry_bytes += read.bytes;
+            self.load.add(read.bytes);
             if self.rows.read_row(&key, |_| Ok(()))?.is_none() {
                 let row = encode_text(read);
                 totals.bytes += ROW_BYTES + row.len() as u64;
@@ -150,7 +148,7 @@ impl KeptReads<'_> {
             let key = keys::kept_read(self.group, self.tenant, period, revision);
             if let Some(read) = self.rows.read_row(&key, decode_text)? {
                 host::reached("a retry gets a text that has changed since");
-                *self.entry_bytes += read.text.as_ref().map_or(0, |text| text.len() as u64);
+                self.load.add(read.text.as_ref().map_or(0, |text| text.len() as u64));
                 return Ok(Some(read));
             }
         }
@@ -182,7 +180,7 @@ impl KeptReads<'_> {
             self.rows.delete(key, batch);
         }
         // The higher count makes an entry full before it has read too many rows.
-        *self.entry_bytes += DROPPED_LOAD_FACTOR * bytes;
+        self.load.add(DROPPED_LOAD_FACTOR * bytes);
         (totals.bytes, totals.first) = (totals.bytes.saturating_sub(bytes), first);
         let key = keys::kept_read_totals(self.group, self.tenant);
         match totals.bytes {
@@ -192,20 +190,21 @@ impl KeptReads<'_> {
         Ok(())
     }
 
+    /// Drops all texts, and marks them for erasure. The batch must have added none.
+    pub(super) fn erase(&self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        // A tenant move passes on even the deletion of a missing row, whose kind older nodes
+        // reject.
+        if !self.is_enabled && self.totals()?.is_none() {
+            return Ok(());
+        }
+        batch.delete(keys::kept_read_totals(self.group, self.tenant));
+        let texts = keys::tenant_bounds(Kind::KeptRead, self.group, self.tenant);
+        batch.delete_stored(self.rows.store(), texts, true)
+    }
+
     fn totals(&self) -> Result<Option<Totals>, StateError> {
         self.rows.read_row(&keys::kept_read_totals(self.group, self.tenant), Totals::decode)
     }
-}
-
-/// Drops all of a tenant's texts, and marks them for erasure. The batch must have added none.
-pub(super) fn erase(
-    store: &StateStore,
-    group: GroupId,
-    tenant: &str,
-    batch: &mut ApplyBatch,
-) -> Result<(), StateError> {
-    batch.delete(keys::kept_read_totals(group, tenant));
-    batch.delete_stored(store, keys::tenant_bounds(Kind::KeptRead, group, tenant), true)
 }
 
 /// The tenants for which the leader should propose a cleanup now, with the number of commands.

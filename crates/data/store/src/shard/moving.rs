@@ -204,7 +204,7 @@ impl ShardMachine {
                 (_, None) => batch.delete(key),
                 (_, Some(value)) if row.continues => batch.append(key, value),
                 (Kind::Usage, Some(value)) => {
-                    self.executor.replace_totals(tenant, &UsageRow::decode(value)?)?;
+                    self.executor.tenants.replace(tenant, &UsageRow::decode(value)?)?;
                 }
                 (Kind::Upload, Some(value)) => {
                     self.staging.adopt(&key, value, time.age_ms, batch)?;
@@ -246,7 +246,7 @@ impl ShardMachine {
         is_stored: bool,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        let usage = self.executor.replace_totals(tenant, &UsageRow::default())?;
+        let usage = self.executor.tenants.replace(tenant, &UsageRow::default())?;
         let had_rows = usage.revision > 0 || self.fences.get(tenant).state() != State::Open;
         for bounds in keys::tenant_rows(self.group, tenant) {
             if is_stored {

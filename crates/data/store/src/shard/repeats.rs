@@ -1,64 +1,61 @@
-//! Gives the reads of a repeated command their first texts.
+//! Repeats the first answer to a command.
+//!
+//! Its reads return their first texts: from the scrolls while these have the same revisions, and
+//! then from [`super::kept_reads`]. If a text is gone, its read answers `OP_ABORTED` rather than a
+//! later text.
 
-use ranch_proto::schema::{Op, OpResult};
-use ranch_proto::sizes::WHOLE_MAX;
+use ranch_proto::schema::{Command, CommandResult, Op, OpResult, OpStatus, op::Kind as OpKind};
 use ranch_proto::versions::Feature;
 
-use super::ScrollExecutor;
-use crate::db::write::batch::ApplyBatch;
+use super::outcome::Outcome;
+use super::scroll_executor::ScrollExecutor;
+use super::{OK, refuse, repeated_answer};
 use crate::error::StateError;
-use crate::shard::EntryTime;
-use crate::shard::kept_reads::{self, KeptReads};
 
-impl ScrollExecutor {
-    pub(in crate::shard) fn kept_reads<'a>(&'a mut self, tenant: &'a str) -> KeptReads<'a> {
-        let Self { pending, group, entry_bytes, .. } = self;
-        KeptReads { rows: pending, group: *group, tenant, entry_bytes }
+pub(super) fn repeat_answer(
+    executor: &mut ScrollExecutor,
+    command: &Command,
+    outcome: &Outcome,
+) -> Result<CommandResult, StateError> {
+    if outcome.ops().len() != command.ops.len() {
+        // A different command with the same request id, so not a retry.
+        return Ok(refuse(command, OpStatus::OpInvalid));
     }
+    let mut results = Vec::with_capacity(command.ops.len());
+    for (op, first) in command.ops.iter().zip(outcome.ops()) {
+        let mut result = first.result();
+        let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
+        if read && result.revision != 0 {
+            match executor.read_again(&command.tenant, op, result.revision)? {
+                Some(OpResult { text, media_type, attributes, .. }) => {
+                    result = OpResult { text, media_type, attributes, ..result };
+                }
+                None => result.status = OpStatus::OpAborted.into(),
+            }
+        }
+        if result.status == OK {
+            result = with_ttl(executor, &command.tenant, op, result)?;
+        }
+        results.push(result);
+    }
+    Ok(repeated_answer(results))
+}
 
-    /// Keeps the texts among the results of a command that also writes.
-    pub(in crate::shard) fn keep_reads(
-        &mut self,
-        tenant: &str,
-        results: &[OpResult],
-        time: EntryTime,
-        batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
-        if !self.format().has(Feature::KeptReads) {
-            return Ok(());
-        }
-        self.kept_reads(tenant).keep(results, time.age_ms, batch)
+/// Adds the time until the scroll expires to a result, if the scroll still has its revision. A read
+/// also gets the attributes.
+fn with_ttl(
+    executor: &mut ScrollExecutor,
+    tenant: &str,
+    op: &Op,
+    result: OpResult,
+) -> Result<OpResult, StateError> {
+    if !executor.format().has(Feature::TextRows) {
+        return Ok(result);
     }
-
-    pub(in crate::shard) fn erase_kept_reads(
-        &mut self,
-        tenant: &str,
-        batch: &mut ApplyBatch,
-    ) -> Result<(), StateError> {
-        // A tenant move passes on even the deletion of a missing row, whose kind older nodes
-        // reject.
-        if !self.format().has(Feature::KeptReads) && self.kept_reads(tenant).is_empty()? {
-            return Ok(());
-        }
-        kept_reads::erase(&self.store, self.group, tenant, batch)
-    }
-
-    /// The text that `op` has read at this revision, with its media type; `None` if it is gone.
-    pub(in crate::shard) fn read_again(
-        &mut self,
-        tenant: &str,
-        op: &Op,
-        revision: u64,
-    ) -> Result<Option<OpResult>, StateError> {
-        if self.check_op(op).is_none() {
-            return Ok(None);
-        }
-        let slot = self.locate(tenant, op, true)?.visible();
-        let scroll = self.scrolls.meta(slot);
-        if !scroll.is_some_and(|scroll| scroll.revision == revision && scroll.length <= WHOLE_MAX) {
-            return self.kept_reads(tenant).find(revision);
-        }
-        let (text, media_type) = (self.read(slot)?, self.scrolls.scroll_type(slot).to_wire());
-        Ok(text.is_some().then(|| OpResult { text, media_type, ..OpResult::default() }))
-    }
+    let Some((_, scroll)) = executor.find_version(tenant, op, result.revision)? else {
+        return Ok(result);
+    };
+    let attributes = scroll.attributes.to_wire().filter(|_| op.kind() == OpKind::Read);
+    let ttl_ms = executor.clocks.ttl_ms(tenant, scroll.expires_ms)?;
+    Ok(OpResult { ttl_ms, attributes, ..result })
 }

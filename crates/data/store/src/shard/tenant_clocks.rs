@@ -13,7 +13,7 @@ use crate::keys::{self, Kind as RowKind};
 use crate::scrolls::batch_scrolls::ScrollMeta;
 use crate::scrolls::expiry_schedule::{Check, ExpirySchedule};
 use crate::scrolls::shard_timer::ShardTimer;
-use crate::scrolls::tenant_clock::{TenantClock, due_in_ms};
+use crate::scrolls::tenant_clock::{TenantClock, due_in_ms, ttl_ms};
 use crate::scrolls::totals_table::{TotalsRow as _, TotalsTable};
 
 /// The clocks of a shard's tenants, as the current batch has left them.
@@ -62,6 +62,11 @@ impl TenantClocks {
     /// The tenant's time at the current entry.
     pub(super) fn now_ms(&mut self, tenant: &str) -> Result<u64, StateError> {
         Ok(self.find(tenant)?.1.time_ms(self.timer.elapsed_ms))
+    }
+
+    /// The time until a scroll with this deadline expires; 0 if the deadline is 0.
+    pub(super) fn ttl_ms(&mut self, tenant: &str, expires_ms: u64) -> Result<u64, StateError> {
+        Ok(if expires_ms > 0 { ttl_ms(expires_ms, self.now_ms(tenant)?) } else { 0 })
     }
 
     /// Records that a scroll has a new deadline, or no deadline any more. This need not be

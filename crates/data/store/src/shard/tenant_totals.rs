@@ -1,16 +1,20 @@
-//! The totals of a shard's tenants, and the changes of them that no operation on a scroll causes.
+//! The totals of a shard's tenants and their phexts, and the generations of the tenants.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::RestoredTotals;
 
+use crate::db::apply::component::Component;
 use crate::db::store::StateStore;
-use crate::db::totals::totals_rows::{SizeTotals, UsageRow};
+use crate::db::totals::totals_rows::{ChangeTotals, PhextRow, SizeTotals, UsageRow};
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
+use crate::format::Format;
 use crate::history::change_waiters::Waiters;
 use crate::history::clock::Expiry;
-use crate::keys;
+use crate::keys::{self, Kind};
 use crate::scrolls::shard_totals::ShardTotals;
 use crate::scrolls::totals_table::TotalsTable;
 
@@ -22,13 +26,52 @@ pub(crate) struct TenantTotals {
     store: Arc<StateStore>,
     group: GroupId,
     rows: TotalsTable<UsageRow>,
+    phexts: TotalsTable<PhextRow>,
+    shard: Arc<ShardTotals>,
+    /// Tenants that the current batch purges. The database still has their rows.
+    purged: Vec<String>,
     /// Buffer for the key of the last row that was looked up.
     key: Vec<u8>,
 }
 
 impl TenantTotals {
-    pub(super) fn new(store: &Arc<StateStore>, group: GroupId) -> Self {
-        Self { store: Arc::clone(store), group, rows: TotalsTable::default(), key: Vec::new() }
+    pub(super) fn new(store: &Arc<StateStore>, group: GroupId, shard: &Arc<ShardTotals>) -> Self {
+        Self {
+            store: Arc::clone(store),
+            group,
+            rows: TotalsTable::default(),
+            phexts: TotalsTable::default(),
+            shard: Arc::clone(shard),
+            purged: Vec::new(),
+            key: Vec::new(),
+        }
+    }
+
+    pub(super) fn shard_totals(&self) -> &ShardTotals {
+        &self.shard
+    }
+
+    /// Sets the totals of the shard from the stored rows.
+    pub(super) fn sum_up(&self) -> Result<(), StateError> {
+        let (mut scrolls, mut bytes, mut history_bytes, mut last_write_ms) = (0, 0, 0, 0);
+        let (mut unfreed_parts, mut open_trims) = (0, 0);
+        self.shard.tenant_bytes.write().clear();
+        self.store.for_each(keys::kind_bounds(self.group, Kind::Usage), |key, row| {
+            let usage = UsageRow::decode(row)?;
+            self.shard.resize_tenant(key, &UsageRow::default(), &usage);
+            scrolls += usage.scrolls;
+            bytes += usage.used_bytes();
+            history_bytes += usage.history_bytes();
+            unfreed_parts += usage.contents.unfreed_parts;
+            open_trims += u64::from(usage.contents.trim_budget.is_some());
+            last_write_ms = last_write_ms.max(usage.last_write_ms);
+            self.shard.add_generation(usage.generation);
+            Ok(true)
+        })?;
+        self.shard.set(scrolls, bytes, history_bytes, last_write_ms);
+        self.shard.unfreed_parts.store(unfreed_parts, Relaxed);
+        self.shard.open_trims.store(open_trims, Relaxed);
+        Ok(())
     }
 
     /// The slot of a tenant's totals, which is valid until the end of the batch.
@@ -62,6 +105,84 @@ impl TenantTotals {
         let result = edit(&mut usage);
         self.set(slot, usage);
         Ok(result)
+    }
+
+    /// The slot and the totals of a phext. The slot is valid until the end of the batch.
+    pub(super) fn phext(
+        &mut self,
+        tenant: &str,
+        phext: &str,
+    ) -> Result<(usize, PhextRow), StateError> {
+        keys::phext_into(&mut self.key, self.group, tenant, phext);
+        let slot = self.phexts.find(&self.store, &self.key)?;
+        Ok((slot, self.phexts.get(slot)))
+    }
+
+    pub(super) fn set_phext(&mut self, slot: usize, totals: PhextRow) {
+        self.phexts.set(slot, totals);
+    }
+
+    /// Whether commands for this generation of a tenant are accepted: neither it nor a later one
+    /// has been purged.
+    pub(super) fn is_current(&mut self, tenant: &str, generation: u64) -> Result<bool, StateError> {
+        // The old rows are visible until the batch is written, so even commands of the next
+        // generation are refused until then.
+        Ok(!self.is_purged(tenant) && generation >= self.usage(tenant)?.generation)
+    }
+
+    /// Whether the current batch purges a tenant.
+    pub(super) fn is_purged(&self, tenant: &str) -> bool {
+        self.purged.iter().any(|purged| purged == tenant)
+    }
+
+    /// Ends a generation of a tenant, so that its later commands are refused. Returns the totals it
+    /// had, or `None` if a later generation has begun. The caller deletes the rows.
+    pub(super) fn end_generation(
+        &mut self,
+        tenant: &str,
+        generation: u64,
+        format: Format,
+    ) -> Result<Option<UsageRow>, StateError> {
+        let slot = self.slot(tenant)?;
+        let usage = self.get(slot);
+        if usage.generation > generation {
+            return Ok(None);
+        }
+        let generation = generation.saturating_add(1);
+        let changes = usage.changes_of_successor().filter(|_| format.records_changes());
+        self.set(slot, UsageRow { generation, changes, ..UsageRow::default() });
+        self.purged.push(tenant.to_owned());
+        Ok(Some(usage))
+    }
+
+    /// Replaces the totals of a tenant whose other rows are changed directly in the batch, and
+    /// returns the previous ones.
+    pub(super) fn replace(
+        &mut self,
+        tenant: &str,
+        usage: &UsageRow,
+    ) -> Result<UsageRow, StateError> {
+        self.phexts.evict_range(&keys::tenant_bounds(Kind::Phext, self.group, tenant));
+        self.update(tenant, |totals| std::mem::replace(totals, *usage))
+    }
+
+    /// Restores the totals that do not follow from a tenant's scrolls. The last revision may belong
+    /// to a scroll deleted before the backup.
+    pub(super) fn restore(
+        &mut self,
+        tenant: &str,
+        totals: RestoredTotals,
+        generation: u64,
+        format: Format,
+    ) -> Result<(), StateError> {
+        self.update(tenant, |usage| {
+            usage.revision = usage.revision.max(totals.revision);
+            usage.last_write_ms = usage.last_write_ms.max(totals.last_write_ms);
+            usage.generation = usage.generation.max(generation);
+            if format.records_changes() {
+                usage.changes = Some(ChangeTotals::starting_after(usage.revision));
+            }
+        })
     }
 
     /// Keeps the tenant's history for a restore that takes several steps.
@@ -105,14 +226,6 @@ impl TenantTotals {
         })
     }
 
-    /// Adds the changed rows to the batch, and their changes to the totals of the shard.
-    pub(super) fn finish_batch(&mut self, shard: &ShardTotals, batch: &mut ApplyBatch) {
-        self.rows.finish_batch(batch, |key, before, now| {
-            shard.add_change(before, now);
-            shard.resize_tenant(key, before, now);
-        });
-    }
-
     /// Wakes the requests that wait for a tenant that the written batch has changed.
     pub(super) fn publish(&mut self, waiters: &Waiters) {
         if waiters.has_any() {
@@ -123,6 +236,25 @@ impl TenantTotals {
             }
         }
         self.rows.end_batch();
+        self.phexts.end_batch();
+    }
+}
+
+impl Component for TenantTotals {
+    /// The tenant's own row is kept: it records which generation has ended.
+    fn forget_tenant(&mut self, tenant: &str) {
+        self.phexts.forget_range(&keys::tenant_bounds(Kind::Phext, self.group, tenant));
+    }
+
+    /// Also adds the changes to the totals of the shard.
+    fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.purged.clear();
+        self.phexts.finish_batch(batch, |_, _, _| ());
+        self.rows.finish_batch(batch, |key, before, now| {
+            self.shard.add_change(before, now);
+            self.shard.resize_tenant(key, before, now);
+        });
+        Ok(())
     }
 }
 

@@ -61,6 +61,10 @@ impl PendingRows {
         Self { store: Arc::clone(store), changed: BTreeMap::new() }
     }
 
+    pub(crate) fn store(&self) -> &StateStore {
+        &self.store
+    }
+
     pub(crate) fn put(&mut self, key: Vec<u8>, row: Bytes, batch: &mut ApplyBatch) {
         batch.put(&key, &row);
         self.changed.insert(key, Some(row));

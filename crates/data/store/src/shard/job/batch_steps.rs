@@ -9,6 +9,7 @@ use super::{Applying, JobHandler, MALFORMED};
 use crate::db::read::view::View;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
+use crate::scrolls::batch_scrolls::UploadedText;
 use crate::shard::has_changed_something;
 use crate::shard::idempotency_keys::{KeyRow, key_of};
 use crate::shard::outcome::Outcome;
@@ -41,7 +42,7 @@ impl JobHandler<'_> {
         if !self.executor.prepare(&command, batch)? {
             return Ok(None);
         }
-        self.run_ops(step, &command, batch)
+        self.run_ops(step, &command, None, batch)
     }
 
     pub(super) fn apply_long_op(
@@ -60,13 +61,11 @@ impl JobHandler<'_> {
             let number = step.job.text_number.take().unwrap_or_default();
             let hash = u128::from_be_bytes(long.hash[..].try_into().map_err(|_| MALFORMED)?);
             let text = self.executor.long_text(&command.tenant, op, length, number, true)?;
-            self.executor.replace_upload(Some(text.into_uploaded(&op.text, hash)));
-            let results = self.run_ops(step, &command, batch);
-            self.executor.replace_upload(None);
-            return results;
+            return self.run_ops(step, &command, Some(text.into_uploaded(&op.text, hash)), batch);
         };
-        let offset = piece.start - text.start;
-        if offset == 0 && self.executor.try_out(&command, &[length], step.time.stamp_ms)?.is_empty()
+        let (offset, context) = (piece.start - text.start, Some(&step.context));
+        if offset == 0
+            && self.executor.try_out(&command, &[length], context, step.time.stamp_ms)?.is_empty()
         {
             let offset = self.fences.get(&command.tenant).upload_offset;
             step.job.text_number = Some(self.staging.take_number(offset));
@@ -94,10 +93,12 @@ impl JobHandler<'_> {
         &mut self,
         step: &mut Applying<'_>,
         command: &Command,
+        mut text: Option<UploadedText>,
         batch: &mut ApplyBatch,
     ) -> Applied {
-        let results = self.executor.run(command, step.time, batch)?;
-        self.executor.keep_reads(&command.tenant, &results, step.time, batch)?;
+        let context = Some(&mut step.context);
+        let results = self.executor.run_ops(command, &mut text, context, step.time, batch)?;
+        self.executor.kept_reads(&command.tenant).keep(&results, step.time.age_ms, batch)?;
         let texts = results.iter().filter_map(|result| result.text.as_ref());
         step.job.read_bytes += texts.map(|text| text.len() as u64).sum::<u64>();
         step.job.has_changed |= has_changed_something(command, &results, self.executor.format());

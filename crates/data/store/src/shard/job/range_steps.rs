@@ -70,7 +70,9 @@ impl JobHandler<'_> {
         if planned.pins_history {
             self.executor.tenants.pin_history(tenant, time.expiry)?;
         }
-        let is_applied = self.executor.run_plan(command, past, &plan, texts, time, batch)?;
+        let context = Some(&mut step.context);
+        let is_applied =
+            self.executor.run_plan(command, (past, &plan), texts, context, time, batch)?;
         step.job.has_changed |= is_applied;
         Ok(is_applied)
     }

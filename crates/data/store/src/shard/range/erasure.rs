@@ -104,9 +104,9 @@ fn remove(
     progress: &mut RangeProgress,
     batch: &mut ApplyBatch,
 ) -> Result<(), StateError> {
-    let (deleted, slot) = (eraser.versions(), executor.tenants.slot(past.tenant)?);
+    let deleted = eraser.versions();
     let bytes =
-        executor.with_history((slot, past.tenant), batch, |_, texts| eraser.finish(past, texts))?;
+        executor.history(past.tenant, batch)?.edit(|_, texts| eraser.finish(past, texts))?;
     let counts = RangeCounts { deleted, bytes, ..RangeCounts::default() };
     add(progress.done.get_or_insert_default(), counts);
     // Cleaning up disturbs the whole tenant, so a key with a scope needs a reason for it.
@@ -126,8 +126,8 @@ fn remove(
         }
         past.erase_from_files(&scrolls, batch);
         executor.move_sources(past.tenant).erase(batch)?;
-        executor.erase_kept_reads(past.tenant, batch)?;
-        executor.with_contents(past.tenant, batch, |contents| {
+        executor.kept_reads(past.tenant).erase(batch)?;
+        executor.history(past.tenant, batch)?.edit_contents(|contents| {
             contents.erase_from_files();
             Ok(())
         })?;

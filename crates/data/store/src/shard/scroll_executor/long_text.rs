@@ -8,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ranch_proto::schema::{Op, op::Kind};
 
-use super::ScrollExecutor;
+use super::scroll_loader::{PathSlots, ScrollLoader};
 use crate::db::write::batch::ApplyBatch;
+use crate::db::write::pending_rows::PendingRows;
 use crate::error::StateError;
 use crate::scrolls::batch_scrolls::UploadedText;
 use crate::scrolls::row_writer::NewText;
@@ -26,34 +27,33 @@ pub(in crate::shard) struct LongText {
     prefix: Bytes,
 }
 
-impl ScrollExecutor {
+impl LongText {
     /// Places the text of an operation, which has `given` bytes. New rows get this `number`.
     /// Only the first piece and the operation itself need the text `with_prefix`.
-    pub(in crate::shard) fn long_text(
-        &mut self,
-        tenant: &str,
-        op: &Op,
+    pub(super) fn place(
+        loader: &mut ScrollLoader,
+        pending: &PendingRows,
+        (op, located): (&Op, &PathSlots),
         given: u32,
         number: u64,
         with_prefix: bool,
-    ) -> Result<LongText, StateError> {
-        let located = self.locate(tenant, op, true)?;
-        let old = self.scrolls.meta(located.visible()).filter(|_| op.kind() == Kind::Append);
-        let line_break = self.line_break(op, located.visible())?;
+    ) -> Result<Self, StateError> {
+        let old = loader.scrolls.meta(located.visible()).filter(|_| op.kind() == Kind::Append);
+        let line_break = loader.line_break(pending, op, located.visible())?;
         let offset = old.map_or(0, |old| old.length) + line_break.len() as u64;
         let length = offset as u32 + given;
         let new_rows = TextRows::uploaded(number, length);
         let (rows, prefix) = match old {
-            Some(old) if self.scrolls.is_in_rows(located.own) => (old.rows(), Bytes::new()),
-            Some(_) if with_prefix => (new_rows, self.read(located.visible())?.unwrap_or_default()),
+            Some(old) if loader.scrolls.is_in_rows(located.own) => (old.rows(), Bytes::new()),
+            Some(_) if with_prefix => {
+                (new_rows, loader.read(pending, located.visible())?.unwrap_or_default())
+            }
             _ => (new_rows, Bytes::new()),
         };
         let prefix = [&prefix[..], line_break].concat().into();
-        Ok(LongText { scroll: self.scrolls.key(located.own), rows, offset, length, prefix })
+        Ok(Self { scroll: loader.scrolls.key(located.own), rows, offset, length, prefix })
     }
-}
 
-impl LongText {
     /// Stores the bytes at an `offset` of the operation's text. Pieces must come in order.
     pub(in crate::shard) fn store_piece(self, offset: u64, bytes: Bytes, batch: &mut ApplyBatch) {
         let Self { scroll, rows, prefix, .. } = self;
