@@ -13,7 +13,9 @@ use openraft::vote::RaftLeaderId;
 use openraft::{EmptyNode, EntryPayload};
 use ranch_proto::schema as wire;
 
-use crate::types::{Entry, LogId, Membership, Proposal, SnapshotMeta, StoredMembership, Vote};
+use crate::types::{
+    Entry, LeaderId, LogId, Membership, Proposal, SnapshotMeta, StoredMembership, Vote,
+};
 
 /// A message lacks a required field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,8 +24,6 @@ pub struct MissingField {
     pub message: &'static str,
     pub field: &'static str,
 }
-
-type LeaderId = openraft::alias::LeaderIdOf<crate::types::TypeConfig>;
 
 pub fn log_id_to_wire(id: &LogId) -> wire::LogId {
     wire::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }

@@ -12,8 +12,8 @@ use super::heartbeats::Heartbeats;
 use crate::state_machine::StateMachine;
 use crate::types::TypeConfig;
 
-/// All that a replica of `M` needs from its network: openraft's messages, the confirmation of reads,
-/// and knowledge of the members.
+/// All that a replica of `M` needs from its network: openraft's messages, the confirmation of
+/// reads, and knowledge of the members.
 pub trait Network<M: StateMachine>:
     RaftNetworkFactory<TypeConfig, Network: NetSnapshot<TypeConfig, SnapshotData = M::SnapshotData>>
     + Followers

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::types::LeaderId;
 
 /// Time after which reads wait for an entry although it has not expired. Its client may have lost
-/// its connection, or have a shorter timeout than its deadline says.
+/// its connection, or have stopped waiting before the deadline.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
 /// The hash by which a read is matched with the pending commands of its scope.

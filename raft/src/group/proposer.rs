@@ -88,7 +88,9 @@ impl<B: Batching> Proposer<B> {
         };
         sent.map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => overloaded(self.core.group()),
-            mpsc::error::TrySendError::Closed(_) => unavailable("the replica is stopping"),
+            mpsc::error::TrySendError::Closed(_) => {
+                ShardError::unavailable("the replica is stopping")
+            }
         })?;
         Ok(outcome.unwrap_or_else(|_| Err(unknown("the replica stopped"))))
     }
@@ -110,10 +112,6 @@ impl<B: Batching> Proposer<B> {
 
 fn overloaded(group: GroupId) -> ShardError {
     ShardError::Overloaded { detail: format!("the queue of group {group} is full") }
-}
-
-fn unavailable(detail: &str) -> ShardError {
-    ShardError::Unavailable { detail: detail.to_owned() }
 }
 
 fn unknown(detail: &str) -> ShardError {
@@ -282,11 +280,12 @@ impl<B: Batching> Batcher<B> {
         let mut timelines = Vec::with_capacity(entry.len());
         for (queued, reply) in entry {
             if !has_majority {
-                let error = unavailable("the leader reaches no majority of the replicas");
+                let error =
+                    ShardError::unavailable("the leader reaches no majority of the replicas");
                 self.fail(vec![reply], &error);
             } else if queued.propose_before < now || self.retries.is_abandoned(&reply) {
                 host::reached("a command expires in the queue");
-                self.fail(vec![reply], &unavailable("the command waited for too long"));
+                self.fail(vec![reply], &ShardError::unavailable("the command waited for too long"));
             } else {
                 if is_leader {
                     self.batching.record_proposal(&queued, now - queued.arrived);

@@ -16,8 +16,6 @@ pub struct LogStats {
     pub fsyncs: u64,
     /// Total time to write and sync the batches, in microseconds.
     pub fsync_us_sum: u64,
-    /// Maximum time to write and sync a batch, in microseconds.
-    pub fsync_us_max: u64,
     /// Number of batches by their time, with the bounds [`FSYNC_BUCKETS_US`]. Not cumulative.
     pub fsync_buckets: [u64; BUCKETS],
     /// Writes of all kinds (appends, votes, truncations, purges).
@@ -44,7 +42,6 @@ pub struct LogStats {
 pub(super) struct Counters {
     fsyncs: AtomicU64,
     fsync_us_sum: AtomicU64,
-    fsync_us_max: AtomicU64,
     fsync_buckets: [AtomicU64; BUCKETS],
     writes: AtomicU64,
     batch_writes_max: AtomicU64,
@@ -63,7 +60,6 @@ impl Counters {
         self.fsync_buckets[bucket].fetch_add(1, Relaxed);
         self.fsyncs.fetch_add(1, Relaxed);
         self.fsync_us_sum.fetch_add(us, Relaxed);
-        self.fsync_us_max.fetch_max(us, Relaxed);
         self.writes.fetch_add(writes, Relaxed);
         self.batch_writes_max.fetch_max(writes, Relaxed);
         self.batch_bytes_sum.fetch_add(bytes, Relaxed);
@@ -89,7 +85,6 @@ impl Counters {
         LogStats {
             fsyncs: get(&self.fsyncs),
             fsync_us_sum: get(&self.fsync_us_sum),
-            fsync_us_max: get(&self.fsync_us_max),
             fsync_buckets: std::array::from_fn(|at| get(&self.fsync_buckets[at])),
             writes: get(&self.writes),
             batch_writes_max: get(&self.batch_writes_max),
@@ -116,6 +111,6 @@ mod tests {
         }
         let stats = counters.snapshot(0, 0);
         assert_eq!(stats.fsync_buckets, [2, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1]);
-        assert_eq!((stats.fsyncs, stats.fsync_us_max, stats.writes), (5, 600_000, 10));
+        assert_eq!((stats.fsyncs, stats.fsync_us_sum, stats.writes), (5, 601_201, 10));
     }
 }

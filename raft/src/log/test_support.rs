@@ -3,9 +3,7 @@
 use openraft::EntryPayload;
 use openraft::vote::RaftLeaderId;
 
-use crate::types::{Entry, LogId, Proposal, TypeConfig};
-
-type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
+use crate::types::{Entry, LeaderId, LogId, Proposal};
 
 /// A log id of leader 1.
 pub(super) fn log_id(term: u64, index: u64) -> LogId {

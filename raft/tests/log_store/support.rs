@@ -11,11 +11,9 @@ use openraft::{EntryPayload, RaftLogReader};
 use ranch_proto::GroupId;
 use ranch_raft::TypeConfig;
 use ranch_raft::log::{GroupLog, LogError, LogOptions, LogStore, edit_rows};
-use ranch_raft::types::{Entry, LogId, Proposal, Vote};
+use ranch_raft::types::{Entry, LeaderId, LogId, Proposal, Vote};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
-
-type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
 
 /// Completes when an append is durable.
 pub type FlushReceiver = oneshot::Receiver<std::io::Result<()>>;
