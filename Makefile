@@ -130,7 +130,7 @@ test-lints: deps
 	scripts/measure page --figures check
 	scripts/release/version check
 	python3 scripts/test_outdated.py
-	python3 scripts/test_measure.py
+	python3 bench/test_measure.py
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 

@@ -159,7 +159,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--locomo", type=Path, help="locomo10.json")
     parser.add_argument("--wikiqa", type=Path, nargs="+", help="files with labels, in TSV")
     parser.add_argument("--xquad", type=Path, help="en.json of XQuAD-R")
-    parser.add_argument("--decoys", type=Path, help="scripts/measurements/decoys.tsv")
+    parser.add_argument("--decoys", type=Path, help="bench/measurements/decoys.tsv")
     parser.add_argument("--model", help="model of sentence-transformers on Hugging Face")
     parser.add_argument("--settings", default="", help="further lines of [embeddings]")
     parser.add_argument("--cache", default=":memory:", help="file that keeps the model's vectors")

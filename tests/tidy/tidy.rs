@@ -599,7 +599,7 @@ fn all_ways_to_start_a_node_tune_glibc_alike() {
     for path in [
         "deploy/ranch-node.service",
         "docs/reference/limits.md",
-        "scripts/measurements/support/sites.py",
+        "bench/measurements/support/sites.py",
         "scripts/release/image",
     ] {
         assert_eq!(tunables(path), tunables("src/server/up/child.rs"), "{path}");
