@@ -12,6 +12,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use ranch_cli::OperatorCommand;
 use ranch_cli::error::CliError;
 use ranch_cli::{ClientCommand, build, output};
+use ranch_terminal::notice;
 
 #[cfg(feature = "server")]
 use crate::server::OperatorCommand;
@@ -61,7 +62,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         Err(error) if error.is_broken_pipe() && !needs_output => ExitCode::SUCCESS,
         Err(error @ CliError::Reported { .. }) => error.exit_code(),
         Err(error) => {
-            output::notice(&format!("ranch: {error}"));
+            notice(&format!("ranch: {error}"));
             error.exit_code()
         }
     }

@@ -16,13 +16,13 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_api::admin::Node;
-use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::options::AdminArgs;
-use ranch_cli::output;
-use ranch_cli::shutdown::StopSignals;
-use ranch_cli::ssh::Ssh;
-use ranch_cli::temporary_tenants::TemporaryTenants;
+use ranch_connection::ConnectionError;
+use ranch_connection::options::AdminArgs;
+use ranch_http_client::api::temporary_tenants::{TemporaryTenants, TenantsLeft};
 use ranch_http_client::{Call, ClientError, Http};
+use ranch_machines::ssh::{Ssh, SshError};
+use ranch_terminal::signals::StopSignals;
+use ranch_terminal::{notice, text};
 
 use crate::client::Endpoint;
 use crate::cluster::{self, Cluster};
@@ -85,8 +85,23 @@ pub struct DrillArgs {
     admin: AdminArgs,
 }
 
+/// Why a drill could not start, or has stopped.
 #[derive(Debug, thiserror::Error)]
-enum DrillError {
+pub enum DrillError {
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(transparent)]
+    Ssh(#[from] SshError),
+    #[error(transparent)]
+    TenantsLeft(#[from] TenantsLeft),
+    #[error(transparent)]
+    Harness(#[from] HarnessError),
+    #[error("cannot listen for signals: {source}")]
+    Signals { source: io::Error },
+    #[error("cannot write to standard output: {source}")]
+    Output { source: io::Error },
     #[error("the cluster is not ready for a drill: {reason}. Nothing was changed")]
     NotReady { reason: String },
     #[error("the cluster has no node {name}; `ranch status` lists the nodes")]
@@ -107,29 +122,25 @@ enum DrillError {
     Interrupted,
 }
 
-impl CommandError for DrillError {}
-
-impl CommandError for HarnessError {}
-
 /// Plans a drill, asks for confirmation, and runs it. Returns whether it passed.
-pub async fn run(args: DrillArgs) -> Result<bool, CliError> {
+pub async fn run(args: DrillArgs) -> Result<bool, DrillError> {
     let (http, _) = args.admin.http()?;
     let cluster = status(&http).await?;
     let drill = Drill::plan(args, http.clone(), &cluster).await?;
     let leftovers = drill_tenants(&http, &cluster);
-    output::line(&drill.describe(&cluster, leftovers.ids()))?;
+    print_line(&drill.describe(&cluster, leftovers.ids()))?;
     if !drill.args.yes && !is_confirmed() {
-        return Err(DrillError::NotConfirmed.into());
+        return Err(DrillError::NotConfirmed);
     }
     let dir = &drill.args.report;
     std::fs::create_dir_all(dir)
         .map_err(HarnessError::io(format!("creating {}", dir.display())))?;
-    let mut stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
-    leftovers.purge(&mut stop).await?;
+    let mut stop = StopSignals::new().map_err(|source| DrillError::Signals { source })?;
+    leftovers.purge(stop.next()).await?;
     let mut tenants = TemporaryTenants::new(http, PURPOSE);
     let passed = drill.execute(&mut tenants, &mut stop).await;
-    if let Err(left) = tenants.purge(&mut stop).await {
-        output::notice(&left.to_string());
+    if let Err(left) = tenants.purge(stop.next()).await {
+        notice(&left.to_string());
         return passed.map(|_| false);
     }
     passed
@@ -146,11 +157,11 @@ struct Drill {
 
 impl Drill {
     /// Checks everything that can be checked without changing anything.
-    async fn plan(args: DrillArgs, http: Http, cluster: &Cluster) -> Result<Self, CliError> {
+    async fn plan(args: DrillArgs, http: Http, cluster: &Cluster) -> Result<Self, DrillError> {
         let mut nodes = cluster.nodes.clone();
         if let Some(name) = args.nodes.iter().find(|name| nodes.iter().all(|it| it.name != **name))
         {
-            return Err(DrillError::UnknownNode { name: name.clone() }.into());
+            return Err(DrillError::UnknownNode { name: name.clone() });
         }
         nodes.retain(|node| args.nodes.is_empty() || args.nodes.contains(&node.name));
         let injector = args.ssh.clone().map(|ssh| injector(ssh, &args, cluster)).transpose()?;
@@ -190,7 +201,7 @@ impl Drill {
         &self,
         tenants: &mut TemporaryTenants,
         stop: &mut StopSignals,
-    ) -> Result<bool, CliError> {
+    ) -> Result<bool, DrillError> {
         let keys = load::cover_shards(&self.http, tenants).await?;
         let load = load::workload(&self.routers, keys, self.args.rate).start();
         let mut session = Session {
@@ -202,10 +213,10 @@ impl Drill {
         };
         let completed = self.inject_or_watch(&mut session, stop).await;
         let (faults, ended_us) = (session.faults, load.elapsed_us());
-        output::notice("reading everything back");
+        notice("reading everything back");
         let history = tokio::select! {
             history = load.finish() => history?,
-            () = stop.next() => return Err(DrillError::Interrupted.into()),
+            () = stop.next() => return Err(DrillError::Interrupted),
         };
         let outcome = summary::judge(history, faults);
         let result = match &completed {
@@ -214,10 +225,10 @@ impl Drill {
             Ok(()) => "FAILED".to_owned(),
         };
         let text = format!("{}the drill {result}", summary::text(&outcome, &self.nodes, ended_us));
-        output::line(&format!("\n{text}"))?;
+        print_line(&format!("\n{text}"))?;
         let verdict = format!("{text}\n");
         report::save_as(&self.args.report, "ranch-chaos drill", &verdict, &outcome, &self.nodes)?;
-        output::line(&format!("history and latency.svg are in {}", self.args.report.display()))?;
+        print_line(&format!("history and latency.svg are in {}", self.args.report.display()))?;
         Ok(completed.is_ok() && outcome.is_good())
     }
 
@@ -225,16 +236,16 @@ impl Drill {
         &self,
         session: &mut Session<'_>,
         stop: &mut StopSignals,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), DrillError> {
         if let Some(injector) = &self.injector {
             return tokio::select! {
                 // Ctrl-C also ends ssh, whose error would hide the cause.
                 biased;
-                () = stop.next() => Err(DrillError::Interrupted.into()),
+                () = stop.next() => Err(DrillError::Interrupted),
                 injected = session.inject_all(injector, &self.nodes) => injected,
             };
         }
-        output::notice("watching: cause a fault, undo it, and then press Ctrl-C");
+        notice("watching: cause a fault, undo it, and then press Ctrl-C");
         let limit = Duration::from_mins(self.args.watch.unwrap_or_default());
         tokio::select! {
             () = stop.next() => Ok(()),
@@ -244,20 +255,20 @@ impl Drill {
 }
 
 /// Loads the selected faults, if the cluster can tolerate them.
-fn injector(ssh: Ssh, args: &DrillArgs, cluster: &Cluster) -> Result<Injector, CliError> {
+fn injector(ssh: Ssh, args: &DrillArgs, cluster: &Cluster) -> Result<Injector, DrillError> {
     let scripts = args.only.iter().map(|fault| Script::load(*fault, args.scripts.as_deref()));
     let scripts = scripts.collect::<Result<Vec<_>, _>>()?;
     if let Some(dir) = args.scripts.clone().filter(|_| !scripts.iter().any(|it| it.is_adapted)) {
-        return Err(DrillError::NoScripts { dir }.into());
+        return Err(DrillError::NoScripts { dir });
     }
     if let Some(reason) = safety::objection(cluster) {
-        return Err(DrillError::NotReady { reason }.into());
+        return Err(DrillError::NotReady { reason });
     }
     if scripts.iter().any(|script| script.kind == FaultKind::Partition && !script.is_adapted)
         && let Some((one, other)) = safety::shared_host(&cluster.nodes)
     {
         let (one, other) = (one.name.clone(), other.name.clone());
-        return Err(DrillError::SharedHost { one, other }.into());
+        return Err(DrillError::SharedHost { one, other });
     }
     Ok(Injector::new(ssh, scripts, Duration::from_secs(args.hold_s), &cluster.nodes))
 }
@@ -271,11 +282,16 @@ async fn status(http: &Http) -> Result<Cluster, ClientError> {
     http.ask_json(&Call::get(cluster::TARGET, "reading the cluster status")).await
 }
 
+fn print_line(line: &str) -> Result<(), DrillError> {
+    let line = text::escaped_lines(line) + "\n";
+    ranch_terminal::print(line.as_bytes()).map_err(|source| DrillError::Output { source })
+}
+
 fn is_confirmed() -> bool {
     if !io::stdin().is_terminal() {
         return false;
     }
-    output::notice("Start the drill? [y/N]");
+    notice("Start the drill? [y/N]");
     let answer = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use clap::Command;
-use ranch_cli::output;
 use ranch_config::{NodeConfig, SECTIONS};
+use ranch_terminal::notice;
 
 /// Prefix of all variables.
 const PREFIX: &str = "RANCH_";
@@ -17,7 +17,7 @@ pub fn warn_of_misspelt(command: &Command) {
     let given = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for name in given.filter(|name| name.starts_with(PREFIX)) {
         if let Some(meant) = misspelt(&name, &known) {
-            output::notice(&format!(
+            notice(&format!(
                 "the environment variable {name} has no effect; did you mean {meant}?"
             ));
         }

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::future::join_all;
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::local::{LocalConfig, is_this_machine};
-use ranch_cli::options::LocalArgs;
 use ranch_cli::{invitation, output};
 use ranch_config::members::{Member, Members};
 use ranch_config::networks::is_lost;
 use ranch_config::{Config, NodeConfig, host_and_port};
+use ranch_connection::local::{LocalConfig, is_this_machine};
+use ranch_connection::options::LocalArgs;
 use ranch_net::link::{Links, Located, locate};
 use ranch_proto::schema::LocateRequest;
+use ranch_terminal::notice;
 
 use super::certs::machine::renew_https;
 use super::process::ServerError;
@@ -88,7 +89,7 @@ pub async fn reconnect(args: ReconnectArgs) -> Result<(), CliError> {
     let security = tls::load(&local.config, Some(&own))?;
     let addrs: Vec<_> = args.hosts.iter().chain([&own.addr]).cloned().collect();
     let (list, seconds) = (addrs.join(", "), RECONNECT_TIMEOUT.as_secs());
-    output::notice(&format!("waiting up to {seconds} s for the nodes at {list}"));
+    notice(&format!("waiting up to {seconds} s for the nodes at {list}"));
     let ask = |addr: &String| {
         let force = args.force && *addr == own.addr;
         let request = LocateRequest { hints: addrs.clone(), force, ..LocateRequest::default() };

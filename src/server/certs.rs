@@ -20,11 +20,11 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::LocalArgs;
-use ranch_cli::time;
 use ranch_config::Config;
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::LocalArgs;
 use ranch_net::tls::{CA_STEM, CertFiles, TlsError};
+use ranch_terminal::duration;
 
 use authority::{Authority, CertOptions};
 use subject::Subject;
@@ -68,7 +68,7 @@ pub struct LocationArgs {
 #[derive(Debug, Args)]
 pub struct CertArgs {
     /// Certificate lifetime in days.
-    #[arg(long, default_value_t = DAYS, value_parser = time::days(1..=36_500))]
+    #[arg(long, default_value_t = DAYS, value_parser = duration::days(1..=36_500))]
     days: u32,
     /// Additional host name or IP address, such as the one at which clients reach the router by
     /// HTTPS; may be repeated.
@@ -85,7 +85,7 @@ Then set `[tls] dir` in ranch.toml, copy the files to the machines as printed, a
 where none of them can read it.")]
 pub struct InitArgs {
     /// CA lifetime in days.
-    #[arg(long, default_value_t = CA_DAYS, value_parser = time::days(1..=36_500))]
+    #[arg(long, default_value_t = CA_DAYS, value_parser = duration::days(1..=36_500))]
     ca_days: u32,
     /// Create only the CA.
     #[arg(long)]

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use ranch_api::admin::Node;
-use ranch_cli::local::{LocalConfig, is_this_machine};
+use ranch_connection::local::{LocalConfig, is_this_machine};
 
 pub const REMEDY: &str = "back up to another disk with `ranch backup`, or add machines: see \
                           docs/how-to/single-server.md";

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::LocalArgs;
 use ranch_cli::output;
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::LocalArgs;
 use ranch_node::{Dump, DumpFilter, SalvageError, salvage, write_import_line};
 use ranch_proto::GroupId;
 use serde_json::Value;

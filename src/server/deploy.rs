@@ -16,14 +16,15 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use ranch_api::admin::{Cluster, Node};
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::restart::status::blocking_reason;
 use ranch_cli::restart::{Admin, Rolling};
-use ranch_cli::ssh::Ssh;
-use ranch_cli::{output, prompt, time};
+use ranch_cli::{output, prompt};
 use ranch_config::Config;
+use ranch_machines::safety::blocking_reason;
+use ranch_machines::ssh::Ssh;
 use ranch_platform::plural::counted;
 use ranch_platform::text_file;
 use ranch_proto::join_secret;
+use ranch_terminal::{duration, notice};
 use serde_json::json;
 
 use super::process::ServerError;
@@ -65,7 +66,7 @@ pub struct DeployArgs {
     dry_run: bool,
     /// Seconds to wait for a node or the cluster to become healthy.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
-    #[arg(value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(value_parser = duration::seconds(0..=u64::MAX))]
     wait_s: u64,
 }
 
@@ -177,7 +178,7 @@ async fn connect<'a>(
         return Err(unchanged(&failures.join("; ")));
     }
     for node in busy {
-        output::notice(&format!("{}: is finishing the change of an earlier command", node.name));
+        notice(&format!("{}: is finishing the change of an earlier command", node.name));
         if !args.dry_run {
             fleet.remote.settle(&node).await?;
         }
@@ -335,7 +336,7 @@ impl Deployment<'_> {
         if is_up && !node.revoked {
             let (node, limit) = (Node { pid: None, ..node.clone() }, Duration::from_mins(2));
             let ended = self.fleet.remote.step_once(&node, "deploy_disable", &[], limit).await;
-            ended.err().inspect(|error| output::notice(&error.to_string()));
+            ended.err().inspect(|error| notice(&error.to_string()));
         }
         output::line(&format!("{name}: has left, and its data may be deleted (`ranch reset`)"))
     }
@@ -391,7 +392,7 @@ impl Deployment<'_> {
 
     async fn report(&self, first: &Machine, steps: &[String]) -> Result<(), CliError> {
         let (config, status) = (self.fleet.config, self.fleet.ask_status(true).await?);
-        status.checks.iter().for_each(|it| output::notice(&it.message));
+        status.checks.iter().for_each(|it| notice(&it.message));
         let login = self.fleet.ask_at(&first.node, "step login", "").await.ok();
         let (name, nodes) = (&config.cluster.name, counted(config.nodes.len(), "node"));
         // On some systems, sudo does not search /usr/local/bin.

@@ -24,11 +24,11 @@ mod temp_dir;
 
 use clap::Args;
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::AdminArgs;
 use ranch_cli::output;
 use ranch_config::NodeConfig;
 use ranch_config::open_files::Role;
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::AdminArgs;
 
 use super::process::host_name;
 use finding::{Finding, Level, Report};

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::{AdminKeyArg, parse_secret};
 use ranch_cli::{build, output, prompt};
 use ranch_config::{Config, NodeConfig};
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::{AdminKeyArg, parse_secret};
 use ranch_net::tls::Security;
 use ranch_node::{JOINED_FILE, Joiner};
 use ranch_proto::api_key::Secret;

@@ -12,11 +12,13 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::LocalArgs;
-use ranch_cli::{output, user_directory};
+use ranch_cli::output;
 use ranch_config::{Config, NodeConfig};
+use ranch_connection::contexts;
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::LocalArgs;
 use ranch_node::MembershipRecord;
+use ranch_terminal::text;
 use serde_json::json;
 
 use super::certs::join_secret;
@@ -76,7 +78,7 @@ pub fn forget_cluster(args: ForgetArgs) -> Result<(), CliError> {
 pub fn find(config_file: Option<&Path>, data_dir: &Path) -> MembershipRecord {
     let beside_config = config_file.map(|file| file.with_file_name(DIR));
     let of_units = OF_UNITS.map(PathBuf::from).into_iter().filter(|dir| dir.exists());
-    let of_user = user_directory().map(|dir| dir.join(DIR));
+    let of_user = contexts::directory().map(|dir| dir.join(DIR));
     let places: Vec<_> = beside_config.into_iter().chain(of_units).chain(of_user).collect();
     MembershipRecord::new(data_dir, &places)
 }
@@ -92,7 +94,7 @@ pub fn of_node(
     let mut record = if is_in_up { record.only_for_volumes()? } else { record };
     let word = |path: &Path| {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        format!(" {}", output::quoted_if_needed(&path.to_string_lossy()))
+        format!(" {}", text::quoted_if_needed(&path.to_string_lossy()))
     };
     let dirs = local.config.nodes.iter().map(|node| &node.data_dir);
     let dirs = dirs.filter(|dir| find(file, dir).misses_data()).map(|dir| word(dir));

@@ -8,7 +8,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use ranch_cli::error::CliError;
-use ranch_cli::key_file::read;
+use ranch_connection::ConnectionError;
+use ranch_connection::key_file::read;
 use ranch_platform::atomic_file;
 use ranch_proto::api_key::{self, Secret};
 
@@ -26,7 +27,8 @@ pub fn read_or_create(path: &Path) -> Result<Secret, CliError> {
     match atomic_file::write_new(path, line.as_bytes(), atomic_file::PRIVATE) {
         Ok(()) => Ok(key),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            read(path)?.ok_or_else(|| CliError::EmptyKeyFile { path: path.to_owned() })
+            Ok(read(path)?
+                .ok_or_else(|| ConnectionError::EmptyKeyFile { path: path.to_owned() })?)
         }
         Err(error) => Err(CliError::file("write", path)(error)),
     }
@@ -73,6 +75,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("admin.key");
         fs::write(&path, "\n").unwrap();
-        assert!(matches!(read_or_create(&path), Err(CliError::EmptyKeyFile { .. })));
+        assert!(read_or_create(&path).unwrap_err().to_string().contains("admin.key is empty"));
     }
 }

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use ranch_cli::error::CliError;
-use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig, is_this_machine};
-use ranch_cli::options::{AdminKeyArg, LocalArgs};
-use ranch_cli::shutdown::{StopCause, StopSignals};
 use ranch_cli::{NodeAction, build};
 use ranch_config::open_files::Role;
 use ranch_config::{Config, NodeConfig, is_loopback};
+use ranch_connection::local::{ADMIN_KEY_FILE, LocalConfig, is_this_machine};
+use ranch_connection::options::{AdminKeyArg, LocalArgs};
 use ranch_net::tls::Security;
 use ranch_node::{MembershipRecord, Node, NodeError, NodeOptions};
 use ranch_platform::atomic_file::create_private_dir;
@@ -18,6 +17,7 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{NodeId, Shards as _};
 use ranch_server_runtime::logging;
+use ranch_terminal::signals::{StopCause, StopSignals};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

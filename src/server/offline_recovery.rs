@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ranch_api::admin::RecoverResponse;
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
 use ranch_cli::recover::{NOT_CONFIRMED, NOTHING_TO_RECOVER, RecoverArgs, print_plan};
 use ranch_cli::{build, output};
+use ranch_connection::local::LocalConfig;
 use ranch_node::{MembershipRecord, NodeOptions, OfflineRecovery, PLAN_LIFETIME_MINUTES};
 use ranch_proto::NodeId;
 use serde_json::json;

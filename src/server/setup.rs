@@ -13,16 +13,17 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use ranch_api::admin::TokenRequest;
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::options::LocalArgs;
 use ranch_cli::{build, invitation, join_tokens, output};
 use ranch_config::members::{Member, Members};
 use ranch_config::{ClusterConfig, Config, SharedSettings};
+use ranch_connection::options::LocalArgs;
 use ranch_http_client::Http;
 use ranch_net::tls::Security;
 use ranch_node::{Joiner, NodeError};
 use ranch_platform::atomic_file;
 use ranch_proto::api_key::Secret;
 use ranch_proto::join_token;
+use ranch_terminal::text;
 
 use super::certs::machine as keys;
 use super::process::ServerError;
@@ -264,7 +265,7 @@ async fn start(machine: &Machine, args: &MachineArgs) -> Result<Option<Http>, Cl
     ))?;
     output::line(redundancy(Members::read(&machine.identity_dir()).current().count()))?;
     if http.is_none() {
-        let file = output::quoted(&machine.config_file.to_string_lossy());
+        let file = text::quoted(&machine.config_file.to_string_lossy());
         output::line(&format!(
             "\nStart these two:\n  ranch node --config {file}\n  ranch router --config {file}"
         ))?;

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_cli::error::CliError;
-use ranch_cli::local::is_this_machine;
 use ranch_config::members::{Member, Members, REMOVED_FILE};
 use ranch_config::{Config, NodeConfig};
+use ranch_connection::local::is_this_machine;
 use ranch_net::link::{Lane, Links, REVOKED, locate};
 use ranch_platform::atomic_file;
 use ranch_proto::NodeId;

@@ -4,10 +4,10 @@
 
 use std::num::NonZero;
 
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::LocalArgs;
 use ranch_config::open_files::{self, FileBudget, Role};
 use ranch_config::{Config, LimitsConfig, memory};
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::LocalArgs;
 use ranch_platform::cgroup;
 use ranch_platform::plural::counted;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -19,11 +19,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use http_body_util::BodyExt as _;
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::options::{AdminKeyArg, LocalArgs};
-use ranch_cli::shutdown::StopSignals;
 use ranch_cli::{ineffective, output};
+use ranch_connection::options::{AdminKeyArg, LocalArgs};
 use ranch_http_client::api::admin;
 use ranch_http_client::{Call, Http};
+use ranch_terminal::notice;
+use ranch_terminal::signals::StopSignals;
 use tokio::sync::oneshot;
 
 use super::copies;
@@ -136,7 +137,7 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
         }
     };
     if asked_to_stop {
-        output::notice("stopping the router, then the nodes (interrupt again to kill them)");
+        notice("stopping the router, then the nodes (interrupt again to kill them)");
     }
     tokio::select! {
         () = children.stop() => {}
@@ -158,7 +159,7 @@ async fn supervise(plan: &Plan, http: &Http, children: &mut Supervisor) -> Resul
     loop {
         tokio::select! {
             event = children.next() => match event {
-                Some(event) => output::notice(&event.to_string()),
+                Some(event) => notice(&event.to_string()),
                 None => return Err(UpError::AllGivenUp { logs: plan.root().to_owned() }.into()),
             },
             (request, reply) = next_request(&mut requests) => {
@@ -175,7 +176,7 @@ async fn first_failure(children: &mut Supervisor) -> UpError {
             Some(Event::Failed { name, reason, log }) => {
                 return UpError::ChildFailed { name, reason, log };
             }
-            Some(event) => output::notice(&event.to_string()),
+            Some(event) => notice(&event.to_string()),
             None => std::future::pending().await,
         }
     }
@@ -191,14 +192,14 @@ async fn wait_until_ready(plan: &Plan, http: &Http) -> Result<String, CliError> 
     let cluster = admin::cluster(http, "comparing the configuration").await.unwrap_or_default();
     ineffective::warn(plan.local(), &cluster);
     if let Some(risk) = copies::risk(plan.local(), &cluster.nodes) {
-        output::notice(&format!("note: {risk}; {}", copies::REMEDY));
+        notice(&format!("note: {risk}; {}", copies::REMEDY));
     }
     Ok(welcome)
 }
 
 fn listen_for_requests(plan: &Plan) -> Option<ControlServer> {
     let report = |error: &std::io::Error| {
-        output::notice(&format!(
+        notice(&format!(
             "cannot create the control socket in {}, so `ranch upgrade` will not work: {error}",
             plan.root().display()
         ));
@@ -224,7 +225,7 @@ fn handle_request(
             let _ = reply.send(ControlResponse::Names(children.names()));
         }
         ControlRequest::Restart { name, program } => {
-            output::notice(&format!("restarting {name} with {}", program.display()));
+            notice(&format!("restarting {name} with {}", program.display()));
             children.restart(&name, program, reply);
         }
     }
@@ -253,7 +254,7 @@ async fn wait_until(
         }
         if !plan.runs_all_nodes && last_notice.elapsed() > NOTICE_INTERVAL {
             last_notice = Instant::now();
-            output::notice("waiting for the other machines of the ranch");
+            notice("waiting for the other machines of the ranch");
         }
     }
 }

@@ -11,19 +11,19 @@ pub mod rollout;
 use std::path::PathBuf;
 
 use clap::Args;
-use ranch_api::admin::{FinishUpgradeResponse, Router};
+use ranch_api::admin::{Cluster, FinishUpgradeResponse, Node, Router};
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::local::{LocalConfig, is_this_machine};
-use ranch_cli::options::AdminArgs;
-use ranch_cli::restart::status::{ClusterStatus, Node};
-use ranch_cli::restart::{RestartError, Rolling};
-use ranch_cli::ssh::Ssh;
-use ranch_cli::{output, time};
+use ranch_cli::output;
+use ranch_cli::restart::{Admin, RestartError, Rolling};
+use ranch_connection::local::{LocalConfig, is_this_machine};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::{Call, Http};
+use ranch_machines::ssh::Ssh;
 use ranch_node::HOLD_FILE;
 use ranch_platform::atomic_file;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::versions::VersionRange;
+use ranch_terminal::duration;
 use serde_json::json;
 
 use super::up::control::{ControlClient, ROUTER};
@@ -72,7 +72,7 @@ pub struct UpgradeArgs {
     restart: Option<String>,
     /// Seconds to wait for a restarted node to become healthy, or for a busy package manager.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
-    #[arg(value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(value_parser = duration::seconds(0..=u64::MAX))]
     wait_s: u64,
     /// Raise the cluster version that --hold or `hold_version` holds back, which cannot be undone.
     #[arg(long, conflicts_with = "binary")]
@@ -160,7 +160,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
         let here = Node { name: "this machine".to_owned(), ..Node::default() };
         Remote::new(Ssh::local(), &binary, args.wait_s).settle(&here).await?;
     }
-    let mut status = ClusterStatus::ask(&http).await?;
+    let mut status = http.ask_status(true).await?;
     binary.check(&status)?;
     let id_of = |name: &String| {
         let id = status.node(name).map(|node| node.id);
@@ -177,7 +177,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
             remote.settle(machine).await?;
         }
         // Those jobs may have let the cluster version rise.
-        status = ClusterStatus::ask(&http).await?;
+        status = http.ask_status(true).await?;
         binary.check(&status)?;
     }
     let mut method = Method::choose(&args, &local, &status, &binary).await?;
@@ -234,7 +234,7 @@ impl Method {
     async fn choose(
         args: &UpgradeArgs,
         local: &LocalConfig,
-        status: &ClusterStatus,
+        status: &Cluster,
         binary: &Binary,
     ) -> Result<Self, UpgradeError> {
         let is_single_server = matches!(&status.nodes[..], [only] if is_this_machine(&only.addr));
@@ -258,7 +258,7 @@ impl Method {
 fn print_plan(
     args: &UpgradeArgs,
     binary: &Binary,
-    status: &ClusterStatus,
+    status: &Cluster,
     nodes: &[Node],
 ) -> Result<(), CliError> {
     let (version, at) = (binary.versions.build(), status.cluster_version);
@@ -313,7 +313,7 @@ async fn report(
     is_held: bool,
 ) -> Result<(), CliError> {
     let version = binary.versions.build();
-    let routers = ClusterStatus::ask(http).await.map(|status| status.routers.clone());
+    let routers = http.ask_status(true).await.map(|status| status.routers);
     let is_behind = |router: &&Router| !router.supports(binary.versions.formats.max);
     for router in routers.unwrap_or_default().iter().filter(is_behind) {
         let (host, build) = (&router.host, router.build());

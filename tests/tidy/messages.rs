@@ -5,9 +5,12 @@
 use super::sources::{files, root};
 
 /// The folders whose messages the commands print.
-const FOLDERS: [&str; 5] = [
+const FOLDERS: [&str; 8] = [
     "src/",
     "crates/apps/cli/src/",
+    "crates/apps/connection/src/",
+    "crates/apps/machines/src/",
+    "crates/apps/terminal/src/",
     "crates/apps/sync/src/",
     "crates/apps/backup/src/",
     "crates/base/http_client/src/",

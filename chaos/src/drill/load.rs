@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ranch_cli::error::CliError;
-use ranch_cli::temporary_tenants::TemporaryTenants;
+use ranch_http_client::api::temporary_tenants::TemporaryTenants;
 use ranch_http_client::{Http, Trust};
 
 use super::{DrillError, status};
@@ -23,7 +22,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The addresses at which these comma-separated URLs respond. Each URL needs at least one; a name
 /// often has an IPv6 address on which nothing listens.
-pub(super) async fn routers(urls: &str, trust: &Trust) -> Result<Vec<Endpoint>, CliError> {
+pub(super) async fn routers(urls: &str, trust: &Trust) -> Result<Vec<Endpoint>, DrillError> {
     let mut routers = Vec::new();
     for url in urls.split(',').map(str::trim) {
         let resolved = Endpoint::resolve(url, trust).await;
@@ -35,7 +34,7 @@ pub(super) async fn routers(urls: &str, trust: &Trust) -> Result<Vec<Endpoint>, 
             }
         }
         if routers.len() == before {
-            return Err(DrillError::NotReady { reason }.into());
+            return Err(DrillError::NotReady { reason });
         }
     }
     Ok(routers)
@@ -46,7 +45,7 @@ pub(super) async fn routers(urls: &str, trust: &Trust) -> Result<Vec<Endpoint>, 
 pub(super) async fn cover_shards(
     http: &Http,
     tenants: &mut TemporaryTenants,
-) -> Result<Vec<(String, String)>, CliError> {
+) -> Result<Vec<(String, String)>, DrillError> {
     let mut by_shard = BTreeMap::new();
     loop {
         let (id, key) = tenants.add().await?;

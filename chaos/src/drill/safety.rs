@@ -1,8 +1,8 @@
 //! Decides from the cluster status whether a fault may be injected. No I/O.
 
 use ranch_api::admin::{Cluster, Node};
-use ranch_cli::restart::status::blocking_reason;
-use ranch_cli::ssh::host_and_port;
+use ranch_machines::safety::blocking_reason;
+use ranch_machines::ssh::host_and_port;
 
 /// Why the cluster is not healthy, if it is not.
 pub(super) fn health_problem(cluster: &Cluster) -> Option<String> {

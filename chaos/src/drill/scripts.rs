@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use ranch_api::admin::Node;
-use ranch_cli::ssh::{Ssh, SshError, host_and_port};
+use ranch_machines::ssh::{Ssh, SshError, host_and_port};
 use ranch_platform::text_file;
 
 use crate::error::HarnessError;

@@ -5,9 +5,8 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use ranch_api::admin::Node;
-use ranch_cli::error::CliError;
-use ranch_cli::output;
 use ranch_http_client::Http;
+use ranch_terminal::notice;
 use tokio::time::sleep;
 
 use super::scripts::{Injector, Script};
@@ -37,12 +36,12 @@ impl Session<'_> {
         &mut self,
         injector: &Injector,
         nodes: &[Node],
-    ) -> Result<(), CliError> {
+    ) -> Result<(), DrillError> {
         let mut cluster = self.wait_until_safe().await?;
         for script in &injector.scripts {
             for planned in nodes {
                 let before = find(&cluster, planned)?.clone();
-                output::notice(&format!("{} {}", script.name, before.name));
+                notice(&format!("{} {}", script.name, before.name));
                 let was_unhealthy = self.inject(injector, script, &before).await?;
                 cluster = self.wait_until_safe().await?;
                 let has_restarted = find(&cluster, planned)?.boot_id != before.boot_id;
@@ -60,7 +59,7 @@ impl Session<'_> {
         injector: &Injector,
         script: &Script,
         node: &Node,
-    ) -> Result<bool, CliError> {
+    ) -> Result<bool, DrillError> {
         self.begin(script.kind, vec![node.id], self.load.elapsed_us());
         let mut injecting = pin!(injector.inject(script, node));
         let was_unhealthy = tokio::select! {
@@ -83,7 +82,7 @@ impl Session<'_> {
     pub async fn watch(&mut self) {
         loop {
             let (began_us, mut problem) = self.next_outage().await;
-            output::notice(&format!("outage: {problem}"));
+            notice(&format!("outage: {problem}"));
             self.begin(FaultKind::Isolate, Vec::new(), began_us);
             while !problem.is_empty() {
                 self.mark_healed();
@@ -99,7 +98,7 @@ impl Session<'_> {
                 sleep(STATUS_INTERVAL).await;
             }
             self.mark_recovered(self.load.elapsed_us());
-            output::notice("the cluster is healthy again");
+            notice("the cluster is healthy again");
         }
     }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use ranch_api::admin::Node;
-use ranch_cli::output;
+use ranch_terminal::text;
 
 use crate::check::check;
 use crate::check::search::{Sampling, search};
@@ -60,7 +60,7 @@ pub(super) fn text(outcome: &Outcome, nodes: &[Node], ended_us: u64) -> String {
             recovery,
         ]);
     }
-    let mut text = format!("{}\n\n", output::table(&rows).trim_end());
+    let mut text = format!("{}\n\n", text::table(&rows).trim_end());
     let _ = writeln!(text, "longest downtime: {}", downtime(0, u64::MAX));
     for ((_, promise), (_, verdict)) in PROMISES.iter().zip(&outcome.verdicts) {
         let _ = writeln!(text, "{promise}: {verdict}");

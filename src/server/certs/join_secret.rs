@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use ranch_cli::error::CliError;
-use ranch_cli::key_file;
-use ranch_cli::local::JOIN_SECRET_FILE;
 use ranch_config::members::{CA_LINKS_FILE, MEMBERS_FILE, Members};
 use ranch_config::own_address::OwnAddress;
 use ranch_config::{Config, NodeConfig};
+use ranch_connection::key_file;
+use ranch_connection::local::JOIN_SECRET_FILE;
 use ranch_net::tls::{CA_STEM, CertFiles, TlsError};
 use ranch_proto::api_key::Secret;
 use ranch_proto::join_secret::CHARS_MIN;

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use ranch_cli::error::CliError;
-use ranch_cli::local::is_this_machine;
 use ranch_config::Config;
 use ranch_config::members::{HTTPS_CERT_FILE, HTTPS_KEY_FILE, MEMBERS_FILE};
+use ranch_connection::local::is_this_machine;
 use ranch_net::tls::{CA_STEM, CertFiles, Identity, MachineKey, TlsError, now_s};
 use ranch_platform::agreed_time::{self, PLAUSIBLE_FROM_MS};
 use ranch_platform::atomic_file;

@@ -9,13 +9,14 @@ use futures_util::future::join_all;
 use ranch_api::admin::{Node, SecretChange};
 use ranch_api::logins::{KeyProof, ListedMachine, RouterList};
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::options::AdminArgs;
 use ranch_cli::{invitation, output};
 use ranch_config::Config;
 use ranch_config::members::Members;
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::api::{self, admin};
 use ranch_http_client::{ClientError, Http, Trust};
 use ranch_proto::secret_setting::HTTPS_CA_SETTING;
+use ranch_terminal::notice;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -93,7 +94,7 @@ pub async fn replace(http: &Http, config: &Config) -> Result<(String, Vec<String
             // Its router has yet to install the previous replacement.
             Err(ClientError::Untrusted { .. }) if is_up => running.push(member),
             Err(_) => {
-                output::notice(&format!(
+                notice(&format!(
                     "{name} is not serving, and gets the new key when it returns. If it was \
                      stolen, run `ranch certs revoke {name} --stolen`"
                 ));
@@ -104,7 +105,7 @@ pub async fn replace(http: &Http, config: &Config) -> Result<(String, Vec<String
     let new = old.successor(dir)?;
     // Said before the change, because a repeated command no longer sees this CA.
     if old.bans_links() {
-        output::notice(&format!(
+        notice(&format!(
             "the old CA is from Ranch 0.7.0 or earlier, so Go and GnuTLS programs (Prometheus, \
              Caddy, wget) will reject the routers until you give them the new {}",
             dir.join("ca.crt").display()

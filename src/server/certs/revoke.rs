@@ -6,9 +6,9 @@ use std::path::Path;
 
 use clap::Args;
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::options::AdminArgs;
 use ranch_cli::output;
 use ranch_config::members::{Member, Members};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
 use ranch_net::tls::{CertFiles, CertificateId, Role, certificates};
 use serde_json::Value;

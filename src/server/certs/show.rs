@@ -9,6 +9,7 @@ use ranch_cli::error::CliError;
 use ranch_cli::output;
 use ranch_config::Config;
 use ranch_net::tls::{CA_STEM, CertFiles, CertificateId, EXPIRY_NEAR, certificates, now_s};
+use ranch_terminal::{notice, text};
 use serde::Serialize;
 use serde_json::json;
 use time::OffsetDateTime;
@@ -47,7 +48,7 @@ pub fn run(config: &Config, certs: &CertFiles) -> Result<(), CliError> {
         vec![file, whose, line.expires.clone(), days, line.id.clone(), line.names.join(" ")]
     });
     let table: Vec<_> = std::iter::once(head).chain(rows).collect();
-    let mut text = output::table(&table);
+    let mut text = text::table(&table);
     for (line, problem) in
         lines.iter().flat_map(|line| line.problems.iter().map(move |p| (line, p)))
     {
@@ -187,7 +188,7 @@ pub fn issued(
 }
 
 pub fn warn_of_ca_key(certs: &CertFiles) {
-    output::notice(&format!(
+    notice(&format!(
         "{}/ca.key can issue certificates: keep it with your passwords, where no machine of the \
          ranch can read it.",
         certs.dir().display()

@@ -12,11 +12,10 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ranch_api::admin::{Cluster, ClusterResponse, Node, NodeResponse};
 use ranch_cli::error::CliError;
-use ranch_cli::output;
 use ranch_cli::restart::Admin;
-use ranch_cli::restart::status::ClusterStatus;
-use ranch_cli::ssh::{Ssh, SshError};
 use ranch_config::{Config, NodeConfig};
+use ranch_machines::ssh::{Ssh, SshError};
+use ranch_terminal::{notice, text};
 
 use super::DeployError;
 use crate::server::upgrade::binary::Binary;
@@ -140,10 +139,10 @@ pub struct Fleet<'a> {
 
 impl<'a> Fleet<'a> {
     pub fn new(config: &'a Config, text: &str, ssh: Ssh, binary: &'a Binary, wait_s: u64) -> Self {
-        let mut script = format!("config() {{ printf %s {}; }}\n", output::quoted(text));
+        let mut script = format!("config() {{ printf %s {}; }}\n", text::quoted(text));
         script += "each_unit() {\n";
         for (path, text) in UNITS {
-            let _ = writeln!(script, "$1 {path} {}", output::quoted(text));
+            let _ = writeln!(script, "$1 {path} {}", text::quoted(text));
         }
         script += concat!("}\n", include_str!("deploy.sh"));
         let remote = Remote::new(ssh.clone(), binary, wait_s).with_deployment(script);
@@ -191,7 +190,7 @@ impl<'a> Fleet<'a> {
         let variables = [("DATA_DIR", &*data_dir), ("NODE_UNIT", "ranch-node")];
         let facts = Facts::parse(&self.remote.inspect(&node, "deploy_inspect", &variables).await?);
         for finding in facts.get("findings").lines().filter(|line| !line.is_empty()) {
-            output::notice(&format!("{}: {finding}", node.name));
+            notice(&format!("{}: {finding}", node.name));
         }
         Ok(())
     }
@@ -245,13 +244,13 @@ pub fn has_leader(cluster: &Cluster) -> bool {
 }
 
 impl Admin for Fleet<'_> {
-    fn ask_status(&self, _: bool) -> LocalBoxFuture<'_, Result<ClusterStatus, CliError>> {
+    fn ask_status(&self, _: bool) -> LocalBoxFuture<'_, Result<Cluster, CliError>> {
         Box::pin(async move {
             let led = |json: &str| parse_status(json).filter(has_leader);
             match self.ask("status --json", "", led).await {
-                Ok(cluster) => Ok(cluster.into()),
+                Ok(cluster) => Ok(cluster),
                 // Without a leader, the status still says which node is down.
-                Err(_) => self.ask("status --json", "", parse_status).await.map(Into::into),
+                Err(_) => self.ask("status --json", "", parse_status).await,
             }
         })
     }

@@ -4,9 +4,9 @@ use std::io;
 
 use clap::Subcommand;
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
-use ranch_cli::options::LocalArgs;
 use ranch_cli::{invitation, output};
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::LocalArgs;
 use serde_json::Value;
 
 use super::DeployError;

@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use http::StatusCode;
-use ranch_cli::local;
 use ranch_config::{Config, NodeConfig, host_and_port};
+use ranch_connection::local;
 use ranch_http_client::{Call, ClientError, Http, Trust};
 
 use super::finding::Finding;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use ranch_cli::local::ADMIN_KEY_FILE;
+use ranch_connection::local::ADMIN_KEY_FILE;
 
 use super::finding::Finding;
 

@@ -1,8 +1,8 @@
 //! Checks the configuration, and determines which of its nodes run on this machine.
 
 use ranch_cli::error::CliError;
-use ranch_cli::local::LocalConfig;
 use ranch_config::{Config, NodeConfig};
+use ranch_connection::local::LocalConfig;
 use ranch_platform::plural::counted;
 
 use super::finding::Finding;

@@ -2,9 +2,10 @@
 
 use ranch_api::admin::{self, Node, Severity};
 use ranch_cli::error::CliError;
-use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig};
-use ranch_cli::options::AdminArgs;
-use ranch_cli::{client_check, ineffective, key_file};
+use ranch_cli::{client_check, ineffective};
+use ranch_connection::key_file;
+use ranch_connection::local::{ADMIN_KEY_FILE, LocalConfig};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::{Call, ClientError, Http};
 use serde::Deserialize;
 

@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use ranch_cli::local::{ADMIN_KEY_FILE, LocalConfig};
 use ranch_config::NodeConfig;
+use ranch_connection::local::{ADMIN_KEY_FILE, LocalConfig};
 use ranch_net::tls::{CA_STEM, CertFiles, ROUTER_STEM};
 use rustix::thread::{Gid, Uid, set_thread_gid, set_thread_groups, set_thread_uid};
 

@@ -7,8 +7,6 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use ranch_cli::error::CliError;
-use ranch_cli::local::{LocalConfig, is_this_machine};
-use ranch_cli::options::LocalArgs;
 use ranch_config::address_book::{ADDRESSES_FILE, AddressBook};
 pub use ranch_config::members::IDENTITY_DIR;
 use ranch_config::members::{HTTPS_CERT_FILE, HTTPS_KEY_FILE, MEMBERS_FILE, Members, REMOVED_FILE};
@@ -17,6 +15,8 @@ use ranch_config::own_address::{GUESS_FILE, NODE_PORT};
 use ranch_config::{
     ClusterConfig, Config, NodeConfig, RouterConfig, SharedSettings, host_and_port,
 };
+use ranch_connection::local::{LocalConfig, is_this_machine};
+use ranch_connection::options::LocalArgs;
 use ranch_node::JoinedConfig;
 use ranch_platform::atomic_file;
 use serde_json::{Value, json};

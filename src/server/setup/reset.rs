@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ranch_cli::error::{CliError, CommandError};
-use ranch_cli::local::{ADMIN_KEY_FILE, JOIN_SECRET_FILE};
-use ranch_cli::options::LocalArgs;
 use ranch_cli::{output, prompt};
 use ranch_config::Config;
 use ranch_config::members::{Members, REMOVED_FILE};
+use ranch_connection::local::{ADMIN_KEY_FILE, JOIN_SECRET_FILE};
+use ranch_connection::options::LocalArgs;
 use ranch_platform::atomic_file;
+use ranch_terminal::notice;
 use serde_json::json;
 
 use super::machine::{CONFIG_FILE, DATA_ROOT, IDENTITY_DIR, has_data};
@@ -90,7 +91,7 @@ pub async fn run(args: ResetArgs) -> Result<(), CliError> {
             found.check_unneeded().await?;
         }
         let list: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
-        output::notice(&format!("A reset stops Ranch here, and deletes:\n  {}", list.join("\n  ")));
+        notice(&format!("A reset stops Ranch here, and deletes:\n  {}", list.join("\n  ")));
         if !args.yes && !prompt::confirm("Reset this machine?").await {
             return Err(ResetError::NotConfirmed.into());
         }

@@ -5,10 +5,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ranch_cli::error::CliError;
-use ranch_cli::key_file;
-use ranch_cli::local::ADMIN_KEY_FILE;
-use ranch_cli::options::UrlArgs;
 use ranch_cli::output;
+use ranch_connection::key_file;
+use ranch_connection::local::ADMIN_KEY_FILE;
+use ranch_connection::options::UrlArgs;
 use ranch_http_client::api::admin;
 use ranch_http_client::{ClientError, Http};
 use ranch_platform::atomic_file;

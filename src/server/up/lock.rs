@@ -5,8 +5,8 @@ use std::fs::{self, File, TryLockError};
 use std::path::Path;
 
 use ranch_cli::error::CliError;
-use ranch_cli::local::{LocalConfig, ROUTER_URL_FILE};
-use ranch_cli::options::LocalArgs;
+use ranch_connection::local::{LocalConfig, ROUTER_URL_FILE};
+use ranch_connection::options::LocalArgs;
 use ranch_platform::atomic_file::create_private_dir;
 
 use super::UpError;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ranch_cli::error::CliError;
-use ranch_cli::local::{
+use ranch_config::{Config, NodeConfig, host_and_port};
+use ranch_connection::local::{
     ADMIN_KEY_FILE, DEMO_KEY_FILE, LocalConfig, ROUTER_URL_FILE, SINGLE_NODE_FILE,
 };
-use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_http_client::Trust;
 use ranch_net::tls::Security;
 use ranch_platform::atomic_file;

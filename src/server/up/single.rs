@@ -6,12 +6,13 @@ use std::path::Path;
 use std::pin::pin;
 
 use ranch_cli::error::CliError;
-use ranch_cli::local::NEW_DEMO_KEY_FILE;
 use ranch_cli::output;
-use ranch_cli::shutdown::{StopCause, StopSignals};
+use ranch_connection::local::NEW_DEMO_KEY_FILE;
 use ranch_http_client::Http;
 use ranch_proto::api_key::Secret;
 use ranch_server_runtime::logging;
+use ranch_terminal::notice;
+use ranch_terminal::signals::{StopCause, StopSignals};
 use tokio::sync::oneshot;
 
 use super::child::{self, LOG_CHECK_INTERVAL, LOG_MAX};
@@ -45,7 +46,7 @@ pub async fn run(
         failed = &mut node => return failed,
         failed = attend(plan, http, &log) => failed.map(|()| StopCause::Other),
         cause = signals.next_cause() => {
-            output::notice("stopping the ranch (interrupt again to kill it)");
+            notice("stopping the ranch (interrupt again to kill it)");
             Ok(cause)
         }
     };

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use ranch_api::admin::ClusterResponse;
 use ranch_cli::error::CliError;
-use ranch_cli::key_file;
-use ranch_cli::local::NEW_DEMO_KEY_FILE;
-use ranch_cli::output::quoted;
+use ranch_connection::key_file;
+use ranch_connection::local::NEW_DEMO_KEY_FILE;
 use ranch_http_client::api::{self, NewTenant};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::text::quoted;
 
 use super::plan::Plan;
 use crate::server::new_keys;

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use ranch_api::admin::{Node, Versions, build_name};
+use ranch_api::admin::{Cluster, Node, Versions, build_name};
 use ranch_cli::build;
-use ranch_cli::restart::status::ClusterStatus;
 use ranch_proto::versions::{SupportedVersions, VersionRange};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -85,7 +84,7 @@ impl Binary {
     }
 
     /// Refuses a binary that is not compatible with the running ranch.
-    pub fn check(&self, status: &ClusterStatus) -> Result<(), UpgradeError> {
+    pub fn check(&self, status: &Cluster) -> Result<(), UpgradeError> {
         let (formats, at) = (VersionRange::from(self.versions.formats), status.cluster_version);
         let version = self.versions.version.clone();
         if at < formats.min {

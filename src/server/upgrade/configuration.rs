@@ -10,11 +10,11 @@ use std::process::{Command, Output};
 use std::{fs, io};
 
 use clap::Args;
+use ranch_api::admin::Node;
 use ranch_cli::error::CliError;
-use ranch_cli::local::{LocalConfig, is_this_machine};
-use ranch_cli::options::LocalArgs;
-use ranch_cli::output;
-use ranch_cli::restart::status::Node;
+use ranch_connection::local::{LocalConfig, is_this_machine};
+use ranch_connection::options::LocalArgs;
+use ranch_terminal::notice;
 
 use super::UpgradeError;
 use super::binary::{Binary, BinaryVersions};
@@ -58,7 +58,7 @@ pub(super) async fn check_nodes(binary: &Binary, nodes: &[Node]) -> Result<(), U
         {
             return Err(UpgradeError::RemovedSetting { name, setting });
         }
-        output::notice(&format!(
+        notice(&format!(
             "{name}: cannot read its configuration from here; check it on its machine with the new \
              binary's `ranch doctor`"
         ));

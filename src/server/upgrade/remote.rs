@@ -6,11 +6,12 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ranch_api::admin::Node;
 use ranch_cli::error::CliError;
 use ranch_cli::output;
-use ranch_cli::restart::status::Node;
-use ranch_cli::ssh::{Ssh, SshError, with_retries};
+use ranch_machines::ssh::{Ssh, SshError, with_retries};
 use ranch_node::HOLD_FILE;
+use ranch_terminal::notice;
 
 use super::UpgradeError;
 use super::binary::Binary;
@@ -147,7 +148,7 @@ impl<'a> Remote<'a> {
     /// Deletes the upload. If that fails, the next upgrade deletes it.
     pub async fn clean_up(&self, machine: &Node) {
         if let Err(error) = self.step(&without_pid(machine), "clean_up", &[], STEP_TIMEOUT).await {
-            output::notice(&error.to_string());
+            notice(&error.to_string());
         }
     }
 

@@ -1,11 +1,12 @@
 //! Carries out a planned upgrade, one machine at a time.
 
+use ranch_api::admin::Node;
 use ranch_cli::error::CliError;
 use ranch_cli::output;
 use ranch_cli::restart::Rolling;
-use ranch_cli::restart::status::Node;
 use ranch_platform::plural::counted;
 use ranch_proto::versions::VersionRange;
+use ranch_terminal::notice;
 
 use super::UpgradeError;
 use super::binary::Binary;
@@ -70,7 +71,7 @@ impl Rollout<'_> {
                 Outcome::Upgraded => remote.clean_up(machine).await,
                 Outcome::Undone { reason } => {
                     if !reason.is_empty() {
-                        output::notice(&format!("{}: {reason}", machine.name));
+                        notice(&format!("{}: {reason}", machine.name));
                     }
                     for (_, machine) in machines().skip(done) {
                         remote.clean_up(machine).await;
@@ -118,7 +119,7 @@ impl Rollout<'_> {
         let back = self.rolling.await_return(machine, "it is rolled back").await;
         match back.and_then(|back| self.check_build(done, back)) {
             Ok(back) => return self.report(done, &back).map(|()| outcome),
-            Err(error) => output::notice(&error.to_string()),
+            Err(error) => notice(&error.to_string()),
         }
         let status = self.rolling.admin.ask_status(false).await;
         if status.is_ok_and(|status| status.cluster_version > self.cluster_version) {

@@ -1,15 +1,9 @@
-//! Decides which ranch a command connects to, and with which key: flags, contexts and the local
-//! configuration.
+//! Commands about the user's own access: logins, contexts and keys.
 
-pub mod access;
-pub mod address;
 pub mod child_keys;
 pub mod client_check;
-pub mod contexts;
-pub mod key_file;
-pub mod local;
+pub mod context;
 pub mod login;
-pub mod options;
-pub mod pinned;
 pub mod secrets;
+pub mod syncs;
 pub mod whoami;

@@ -8,8 +8,6 @@ pub mod lifecycle;
 pub mod notify;
 pub mod recover;
 pub mod restart;
-pub mod ssh;
 pub mod status;
-pub mod temporary_tenants;
 pub mod tenant;
 pub mod verify_state;

@@ -22,17 +22,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use ranch_connection::access::{Request, Role};
+use ranch_connection::options::{AdminArgs, parse_secret};
+use ranch_http_client::api::temporary_tenants::TemporaryTenants;
 use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
+use ranch_terminal::signals::StopSignals;
+use ranch_terminal::{duration, notice};
 use serde::Serialize;
 
-use crate::admin::temporary_tenants::TemporaryTenants;
-use crate::connection::access::{Request, Role};
-use crate::connection::options::{AdminArgs, parse_secret};
 use crate::error::{CliError, CommandError};
-use crate::process::shutdown::StopSignals;
-use crate::{output, time};
+use crate::output;
 use comparison::Comparison;
 use load::{Measurements, Plan, Target};
 use report::Report;
@@ -68,14 +69,14 @@ pub struct BenchArgs {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     clients: u32,
     /// Measurement duration in seconds; Ctrl-C ends it early.
-    #[arg(long, default_value_t = 10, value_parser = time::seconds(1..=u64::MAX))]
+    #[arg(long, default_value_t = 10, value_parser = duration::seconds(1..=u64::MAX))]
     seconds: u64,
     /// Also print results at this interval in seconds. With --json, print one line for each
     /// interval and no summary.
-    #[arg(long, value_name = "SECONDS", value_parser = time::seconds(1..=u64::MAX))]
+    #[arg(long, value_name = "SECONDS", value_parser = duration::seconds(1..=u64::MAX))]
     interval: Option<u64>,
     /// Warm-up duration in seconds.
-    #[arg(long, default_value_t = 1, value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(long, default_value_t = 1, value_parser = duration::seconds(0..=u64::MAX))]
     warmup_seconds: u64,
     /// Size of each scroll in bytes.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(1..))]
@@ -236,11 +237,11 @@ pub async fn run(mut args: BenchArgs) -> Result<(), CliError> {
     if args.keep_tenants {
         return measured;
     }
-    match (measured, tenants.purge(&mut stop).await) {
+    match (measured, tenants.purge(stop.next()).await) {
         (Ok(()), purged) => Ok(purged?),
         (Err(error), Ok(())) => Err(error),
         (Err(error), Err(left)) => {
-            output::notice(&left.to_string());
+            notice(&left.to_string());
             Err(error)
         }
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Subcommand;
 use tokio::runtime::Builder;
 
+use crate::account::{child_keys, context, login, whoami};
 use crate::admin::{admin_key, backup, tenant};
 use crate::bench;
-use crate::connection::{child_keys, contexts, login, whoami};
 use crate::error::CliError;
 use crate::process::runtime::{self, CommandFuture};
 use crate::scrolls::{
@@ -27,7 +27,7 @@ pub enum ClientCommand {
     /// Save a ranch's address and your key for later commands.
     Login(login::LoginArgs),
     /// Remove the saved key from this machine, and stop its syncs; the key stays valid.
-    Logout(contexts::command::LogoutArgs),
+    Logout(context::LogoutArgs),
     /// Show which ranch and which key the commands use here.
     Whoami(whoami::WhoamiArgs),
     /// Create, list and revoke keys for your agents and devices.
@@ -37,7 +37,7 @@ pub enum ClientCommand {
     Usage(usage::UsageArgs),
     /// List, switch and remove login contexts.
     #[command(subcommand)]
-    Context(contexts::command::ContextCommand),
+    Context(context::ContextCommand),
     /// Print the scroll at a path.
     #[command(visible_alias = "cat")]
     Read(scroll::read::ReadArgs),
@@ -126,11 +126,11 @@ impl ClientCommand {
             Self::Tenant(command) => Box::pin(tenant::run(command)),
             Self::AdminKey(command) => Box::pin(admin_key::run(command)),
             Self::Login(args) => Box::pin(login::run(args)),
-            Self::Logout(args) => Box::pin(contexts::command::logout(args)),
+            Self::Logout(args) => Box::pin(context::logout(args)),
             Self::Whoami(args) => Box::pin(whoami::run(args)),
             Self::Key(command) => Box::pin(child_keys::run(command)),
             Self::Usage(args) => Box::pin(usage::run(args)),
-            Self::Context(command) => Box::pin(contexts::command::run(command)),
+            Self::Context(command) => Box::pin(context::run(command)),
             Self::Read(args) => Box::pin(scroll::read::run(args)),
             Self::Write(args) => Box::pin(scroll::write(args)),
             Self::Edit(args) => Box::pin(edit::run(args)),

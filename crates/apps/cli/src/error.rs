@@ -7,7 +7,11 @@ use std::process::ExitCode;
 
 use ranch_api::admin::Verdict;
 use ranch_config::ConfigError;
+use ranch_connection::ConnectionError;
+use ranch_connection::contexts::ContextError;
 use ranch_http_client::ClientError;
+use ranch_http_client::api::temporary_tenants::TenantsLeft;
+use ranch_machines::ssh::SshError;
 use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 
@@ -31,6 +35,25 @@ impl<E: CommandError> From<E> for CliError {
         Self::Command { exit_status: error.exit_status(), error: Box::new(error) }
     }
 }
+
+impl From<ConnectionError> for CliError {
+    fn from(error: ConnectionError) -> Self {
+        match error {
+            ConnectionError::Config(error) => Self::Config(error),
+            ConnectionError::Client(error) => Self::Client(error),
+            ConnectionError::EmptyKeyFile { .. } => {
+                Self::Command { error: Box::new(error), exit_status: NO_RESTART }
+            }
+            _ => Self::failure(error),
+        }
+    }
+}
+
+impl CommandError for ContextError {}
+
+impl CommandError for SshError {}
+
+impl CommandError for TenantsLeft {}
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -91,18 +114,6 @@ pub enum CliError {
     #[error("cannot start the runtime: {source}")]
     Runtime { source: io::Error },
     #[error(
-        "no admin key: pass it with --admin-key or RANCH_ADMIN_KEY, or pass the data directory \
-         that contains admin.key with --data-dir (there is none in {}); `ranch login ADDRESS` \
-         stores an admin key, too",
-        looked_at.display()
-    )]
-    NoAdminKey { looked_at: PathBuf },
-    #[error(
-        "{} is empty: delete it if the ranch has never been started, otherwise restore it",
-        path.display()
-    )]
-    EmptyKeyFile { path: PathBuf },
-    #[error(
         "{name} still leads {}, which no other node can take over yet: see `ranch status`, then \
          drain it again",
         counted(*leads, "group")
@@ -150,7 +161,7 @@ impl CliError {
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::Command { exit_status, .. } | Self::Reported { exit_status } => *exit_status,
-            Self::Config(_) | Self::EmptyKeyFile { .. } => NO_RESTART,
+            Self::Config(_) => NO_RESTART,
             _ => FAILURE,
         })
     }

@@ -3,6 +3,5 @@
 pub mod build;
 #[cfg(unix)]
 pub(crate) mod interrupt;
-pub mod platform;
+pub(crate) mod platform;
 pub mod runtime;
-pub mod shutdown;

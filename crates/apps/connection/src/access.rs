@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use ranch_http_client::{ClientError, Http, Trust, is_loopback_url, split_urls};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::notice;
 
-use super::address::Address;
-use super::contexts::{Context, Contexts};
-use super::key_file;
-use super::local::{ADMIN_KEY_FILE, DEMO_KEY_FILE, LocalConfig};
-use super::options::{LocalArgs, UrlArgs};
-use crate::error::{CliError, CommandError};
-use crate::output;
+use crate::ConnectionError;
+use crate::address::Address;
+use crate::contexts::{Context, Contexts};
+use crate::key_file;
+use crate::local::{ADMIN_KEY_FILE, DEMO_KEY_FILE, LocalConfig};
+use crate::options::{LocalArgs, UrlArgs};
 
 /// Maximum time for a connection to a router on this machine.
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,22 +58,6 @@ pub struct Access {
     pub key_file: Option<PathBuf>,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum AccessError {
-    #[error(
-        "the key of the context {name} is only for {own}, and is not sent to {given}: remove --url \
-         and RANCH_URL, or pass a key for that address"
-    )]
-    OtherAddress { name: String, own: String, given: String },
-    #[error(
-        "this command needs {needed}, which the context {name} does not have: store one with \
-         `ranch login {url}`, and name its context"
-    )]
-    OtherRole { name: String, needed: &'static str, url: String },
-}
-
-impl CommandError for AccessError {}
-
 impl Role {
     pub fn of_key(is_admin: bool) -> Self {
         if is_admin { Self::Admin } else { Self::Tenant }
@@ -95,7 +79,7 @@ impl Access {
             split_urls(self.router.url()).into_iter().partition(|url| context.urls.contains(url));
         if !new.is_empty() {
             let (new, known) = (new.join(","), &context.urls);
-            output::notice(&format!(
+            notice(&format!(
                 "not using {new}, which the context {name} does not list: add it with `ranch login \
                  {known},{new} --name {name}`"
             ));
@@ -106,7 +90,7 @@ impl Access {
 }
 
 impl Request<'_> {
-    pub fn resolve(self) -> Result<Access, CliError> {
+    pub fn resolve(self) -> Result<Access, ConnectionError> {
         if let Some(name) = self.args.context_name() {
             return self.with_named_context(name);
         }
@@ -138,7 +122,7 @@ impl Request<'_> {
             Ok(Some(key)) => {
                 return Ok(Access { key: Some(key), key_file: Some(key_file), ..access });
             }
-            Err(empty @ CliError::EmptyKeyFile { .. }) => return Err(empty),
+            Err(empty @ ConnectionError::EmptyKeyFile { .. }) => return Err(empty),
             other => other.err(),
         };
         // Among several contexts, only the user can choose.
@@ -151,12 +135,12 @@ impl Request<'_> {
             ([(name, context)], _) => Ok(access.with_context(name, context, self.args)),
             (_, Role::Tenant) => Ok(access),
             (_, Role::Admin) => {
-                Err(unreadable.unwrap_or(CliError::NoAdminKey { looked_at: local.root }))
+                Err(unreadable.unwrap_or(ConnectionError::NoAdminKey { looked_at: local.root }))
             }
         }
     }
 
-    fn with_named_context(self, name: &str) -> Result<Access, CliError> {
+    fn with_named_context(self, name: &str) -> Result<Access, ConnectionError> {
         let contexts = Contexts::load()?;
         let context = contexts.get(name)?;
         let access = self.at(self.args.or_url(&context.urls.to_string()), &contexts);
@@ -166,11 +150,11 @@ impl Request<'_> {
         let (name, url) = (name.to_owned(), context.urls.to_string());
         if !context.urls.overlaps(access.router.url()) {
             let given = access.router.url().to_owned();
-            return Err(AccessError::OtherAddress { name, own: url, given }.into());
+            return Err(ConnectionError::OtherAddress { name, own: url, given }.into());
         }
         if Role::of_key(context.is_admin) != self.role {
             let needed = if context.is_admin { "the key of a tenant" } else { "an admin key" };
-            return Err(AccessError::OtherRole { name, needed, url }.into());
+            return Err(ConnectionError::OtherRole { name, needed, url }.into());
         }
         Ok(access.with_context(&name, context, self.args))
     }
@@ -189,7 +173,10 @@ impl Request<'_> {
     /// uses this ranch must not reach another one because somebody has logged in there.
     fn is_for(self, local: &LocalConfig, key_file: &Path) -> bool {
         self.local.is_given()
-            || matches!(key_file::read(key_file), Ok(Some(_)) | Err(CliError::EmptyKeyFile { .. }))
+            || matches!(
+                key_file::read(key_file),
+                Ok(Some(_)) | Err(ConnectionError::EmptyKeyFile { .. })
+            )
             || (self.key.is_some() && is_listening(self.args.or_local(local).url()))
     }
 
@@ -213,13 +200,13 @@ pub fn warn_if_overridden(name: &str, is_admin: bool) {
     let key = if is_admin { "RANCH_ADMIN_KEY" } else { "RANCH_KEY" };
     for variable in ["RANCH_CONTEXT", "RANCH_URL", "RANCH_CA", key] {
         if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
-            output::notice(&format!("{variable} overrides the context until you unset it"));
+            notice(&format!("{variable} overrides the context until you unset it"));
         }
     }
     let (args, local) = (&UrlArgs::default(), &LocalArgs::default());
     let access = Request { args, key: None, role: Role::of_key(is_admin), local }.resolve();
     if let Ok(Access { router, key_file: Some(_), .. }) = access {
-        output::notice(&format!(
+        notice(&format!(
             "in this directory, commands use the ranch at {} unless you add --context {name}",
             router.url()
         ));

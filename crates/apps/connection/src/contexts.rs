@@ -4,9 +4,6 @@
 //! whole while it holds a lock, so readers need no lock, and no concurrent change is lost. A file
 //! that cannot be understood is never replaced, because it may have the only copy of a key.
 
-pub mod command;
-pub mod syncs;
-
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -18,9 +15,9 @@ use ranch_proto::api_key::Secret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::address::{Address, Addresses};
-use super::options::parse_secret;
-use crate::error::{CliError, CommandError};
+use crate::ConnectionError;
+use crate::address::{Address, Addresses};
+use crate::options::parse_secret;
 
 const FILE: &str = "contexts.json";
 const LOCK_FILE: &str = "contexts.lock";
@@ -89,8 +86,6 @@ pub enum ContextError {
     Unknown { name: String, known: Vec<String> },
 }
 
-impl CommandError for ContextError {}
-
 fn choices(names: &[String]) -> String {
     if names.is_empty() {
         return "`ranch login ADDRESS` stores the first one".to_owned();
@@ -148,16 +143,16 @@ impl Context {
 
 impl Contexts {
     /// Reads the contexts. There are none in a home that this user cannot enter, as after `sudo`.
-    pub fn load() -> Result<Self, CliError> {
+    pub fn load() -> Result<Self, ConnectionError> {
         directory().map_or_else(|| Ok(Self::default()), |dir| Self::read(&dir.join(FILE)))
     }
 
     /// Applies a change to the latest contexts, and stores them unless it fails.
     pub async fn change<T>(
-        change: impl FnOnce(&mut Self) -> Result<T, CliError>,
-    ) -> Result<T, CliError> {
+        change: impl FnOnce(&mut Self) -> Result<T, ConnectionError>,
+    ) -> Result<T, ConnectionError> {
         let dir = directory().ok_or(ContextError::NoDirectory)?;
-        atomic_file::create_private_dir(&dir).map_err(CliError::file("create", &dir))?;
+        atomic_file::create_private_dir(&dir).map_err(ConnectionError::file("create", &dir))?;
         let _lock = lock(&dir.join(LOCK_FILE)).await?;
         // The file may be a link, which must stay one.
         let path = dir.join(FILE).canonicalize().unwrap_or_else(|_| dir.join(FILE));
@@ -168,7 +163,7 @@ impl Contexts {
         text.and_then(|text| {
             atomic_file::write(&path, (text + "\n").as_bytes(), atomic_file::PRIVATE)
         })
-        .map_err(CliError::file("write", &path))?;
+        .map_err(ConnectionError::file("write", &path))?;
         Ok(result)
     }
 
@@ -192,11 +187,11 @@ impl Contexts {
         found
     }
 
-    fn read(path: &Path) -> Result<Self, CliError> {
+    fn read(path: &Path) -> Result<Self, ConnectionError> {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let bytes = fs::read(path).map_err(CliError::file("read", path))?;
+        let bytes = fs::read(path).map_err(ConnectionError::file("read", path))?;
         let damaged = |reason| ContextError::Damaged { path: path.to_owned(), reason };
         Ok(Self::parse(&bytes).map_err(damaged)?)
     }
@@ -226,18 +221,20 @@ impl Contexts {
 }
 
 /// Locks a file until the result is dropped.
-async fn lock(path: &Path) -> Result<File, CliError> {
+async fn lock(path: &Path) -> Result<File, ConnectionError> {
     let mut options = File::options();
     options.append(true).read(true).create(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, atomic_file::PRIVATE);
-    let file = options.open(path).map_err(CliError::file("create", path))?;
+    let file = options.open(path).map_err(ConnectionError::file("create", path))?;
     let deadline = Instant::now() + LOCK_TIMEOUT;
     while Instant::now() < deadline {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_PAUSE).await,
-            Err(TryLockError::Error(error)) => return Err(CliError::file("lock", path)(error)),
+            Err(TryLockError::Error(error)) => {
+                return Err(ConnectionError::file("lock", path)(error));
+            }
         }
     }
     Err(ContextError::Locked { path: path.to_owned() }.into())

@@ -7,19 +7,19 @@ use std::path::Path;
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
 
-use crate::error::CliError;
+use crate::ConnectionError;
 
 /// Reads the key in `path`; `None` if the file does not exist.
-pub fn read(path: &Path) -> Result<Option<Secret>, CliError> {
+pub fn read(path: &Path) -> Result<Option<Secret>, ConnectionError> {
     let text = match fs::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(CliError::file("read", path)(error)),
+        Err(error) => return Err(ConnectionError::file("read", path)(error)),
     };
     let text = text_file::decode(&text).map_err(std::io::Error::other);
-    let text = text.map_err(CliError::file("read", path))?;
+    let text = text.map_err(ConnectionError::file("read", path))?;
     if text.trim().is_empty() {
-        return Err(CliError::EmptyKeyFile { path: path.to_owned() });
+        return Err(ConnectionError::EmptyKeyFile { path: path.to_owned() });
     }
     Ok(Some(Secret::new(text.trim())))
 }

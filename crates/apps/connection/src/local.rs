@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_proto::api_key::Secret;
 
-use super::key_file;
-use super::options::LocalArgs;
-use crate::error::CliError;
-use crate::process::platform;
+use crate::ConnectionError;
+use crate::key_file;
+use crate::options::LocalArgs;
+use crate::ownership;
 
 /// File in the data directory with the admin key.
 pub const ADMIN_KEY_FILE: &str = "admin.key";
@@ -45,7 +45,7 @@ pub struct LocalConfig {
 
 impl LocalConfig {
     /// Finds and reads the configuration.
-    pub fn load(args: &LocalArgs) -> Result<Self, CliError> {
+    pub fn load(args: &LocalArgs) -> Result<Self, ConnectionError> {
         let found = || CONFIG_FILES.map(PathBuf::from).into_iter().find(|file| file.exists());
         let config_file = args.config.clone().or_else(found);
         let mut config = Config::load(config_file.as_deref())?;
@@ -61,7 +61,7 @@ impl LocalConfig {
 
     /// As [`Self::load`], for a client. In a directory without a ranch, it finds the nearest
     /// `ranch up` that runs above it.
-    pub fn find(args: &LocalArgs) -> Result<Self, CliError> {
+    pub fn find(args: &LocalArgs) -> Result<Self, ConnectionError> {
         let here = Self::load(args)?;
         let has_ranch = Path::new(CONFIG_FILES[0]).exists() || here.running_url().is_some();
         // Servers need Linux.
@@ -77,7 +77,7 @@ impl LocalConfig {
     /// commands that run below it.
     fn running_in(dir: &Path) -> Option<Self> {
         let config_file = Some(dir.join(CONFIG_FILES[0])).filter(|file| file.exists());
-        if !platform::is_own(dir) || !config_file.as_deref().is_none_or(platform::is_own) {
+        if !ownership::is_own(dir) || !config_file.as_deref().is_none_or(ownership::is_own) {
             return None;
         }
         let mut config = Config::load(config_file.as_deref()).ok()?;
@@ -93,14 +93,14 @@ impl LocalConfig {
         }
         let root = default_root(&config);
         config.place_keys(&root);
-        let is_own = platform::is_own(&root) && platform::is_own(&root.join(ROUTER_URL_FILE));
+        let is_own = ownership::is_own(&root) && ownership::is_own(&root.join(ROUTER_URL_FILE));
         let found = Self { config, config_file, root, is_of_parent: true };
         (is_own && found.running_url().is_some()).then_some(found)
     }
 
     /// Address at which a client on this machine reaches the router: that of a running `ranch up`,
     /// which may have been started with `--listen`, or the configured one.
-    pub(crate) fn router_url(&self) -> String {
+    pub fn router_url(&self) -> String {
         self.running_url().unwrap_or_else(|| self.configured_url())
     }
 
@@ -130,7 +130,7 @@ impl LocalConfig {
     }
 
     /// Key of the demo tenant, if this user can read it.
-    pub(crate) fn demo_key(&self) -> Option<Secret> {
+    pub fn demo_key(&self) -> Option<Secret> {
         key_file::read(&self.root.join(DEMO_KEY_FILE)).ok().flatten()
     }
 
@@ -161,7 +161,7 @@ fn default_root(config: &Config) -> PathBuf {
     let here = nodes.iter().find(|node| is_this_machine(&node.addr));
     // In a container, the name in the node's address may not resolve yet.
     let here = here.or_else(|| nodes.iter().find(|node| node.data_dir.is_dir())).or(nodes.first());
-    here.map_or_else(|| ".".into(), |node| root_of(&node.data_dir, platform::is_volume))
+    here.map_or_else(|| ".".into(), |node| root_of(&node.data_dir, ownership::is_volume))
 }
 
 /// The parent of a node's directory, or the directory itself if it is a volume. Keys that already
@@ -183,7 +183,7 @@ fn is_running(process: &str) -> bool {
 }
 
 /// Whether a URL without a path has an address of this machine.
-pub(crate) fn is_url_of_this_machine(url: &str) -> bool {
+pub fn is_url_of_this_machine(url: &str) -> bool {
     is_this_machine(url.split_once("://").map_or(url, |(_, addr)| addr))
 }
 
@@ -225,13 +225,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (parent, data) = (dir.path(), &dir.path().join("node1"));
         fs::create_dir(data).unwrap();
-        assert_eq!(root_of(data, platform::is_volume), parent);
+        assert_eq!(root_of(data, ownership::is_volume), parent);
         assert_eq!(&root_of(data, |_| true), data);
         fs::write(data.join(ADMIN_KEY_FILE), "pmb-v1-00\n").unwrap();
         assert_eq!(&root_of(data, |_| false), data);
         fs::write(parent.join(ADMIN_KEY_FILE), "pmb-v1-00\n").unwrap();
         assert_eq!(root_of(data, |_| true), parent);
-        assert!(platform::is_volume(Path::new("/proc")));
+        assert!(ownership::is_volume(Path::new("/proc")));
     }
 
     #[test]

@@ -7,13 +7,13 @@ use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use ranch_http_client::{ClientError, Http, IDLE_TIMEOUT, PATIENCE, Trust};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::{duration, notice};
 
-use super::access::{Access, Request, Role};
-use super::contexts::Context;
-use super::local::{LocalConfig, is_url_of_this_machine};
-use super::pinned::Pinned;
-use crate::error::CliError;
-use crate::{output, time};
+use crate::ConnectionError;
+use crate::access::{Access, Request, Role};
+use crate::contexts::Context;
+use crate::local::{LocalConfig, is_url_of_this_machine};
+use crate::pinned::Pinned;
 
 /// Address of a router that has the default settings.
 const DEFAULT_URL: &str = "http://127.0.0.1:1337";
@@ -52,24 +52,24 @@ pub struct UrlArgs {
 pub struct DeadlineArgs {
     /// Seconds to retry a request during an outage; 0 fails immediately [default: 60].
     #[arg(long, env = "RANCH_PATIENCE_S", value_name = "SECONDS")]
-    #[arg(value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(value_parser = duration::seconds(0..=u64::MAX))]
     patience_s: Option<u64>,
     /// Seconds before an idle connection times out [default: 60].
     #[arg(long, env = "RANCH_IDLE_TIMEOUT_S", value_name = "SECONDS")]
-    #[arg(value_parser = time::seconds(1..=IDLE_TIMEOUT_S_MAX))]
+    #[arg(value_parser = duration::seconds(1..=IDLE_TIMEOUT_S_MAX))]
     idle_timeout_s: Option<u64>,
 }
 
 impl DeadlineArgs {
-    pub(crate) fn patience(self) -> Duration {
+    pub fn patience(self) -> Duration {
         self.patience_or(PATIENCE)
     }
 
-    pub(crate) fn patience_or(self, default: Duration) -> Duration {
+    pub fn patience_or(self, default: Duration) -> Duration {
         self.patience_s.map_or(default, Duration::from_secs)
     }
 
-    pub(crate) fn idle_timeout(self) -> Duration {
+    pub fn idle_timeout(self) -> Duration {
         self.idle_timeout_s.map_or(IDLE_TIMEOUT, Duration::from_secs)
     }
 }
@@ -86,7 +86,7 @@ impl UrlArgs {
     }
 
     /// Whether an address was given.
-    pub(crate) fn is_given(&self) -> bool {
+    pub fn is_given(&self) -> bool {
         self.url.is_some()
     }
 
@@ -107,21 +107,21 @@ impl UrlArgs {
     }
 
     /// Returns these arguments with `url`, unless they have an address.
-    pub(crate) fn or_url(&self, url: &str) -> Self {
+    pub fn or_url(&self, url: &str) -> Self {
         self.with_url(self.url.as_deref().unwrap_or(url))
     }
 
-    pub(crate) fn with_url(&self, url: &str) -> Self {
+    pub fn with_url(&self, url: &str) -> Self {
         Self { url: Some(url.to_owned()), ..self.clone() }
     }
 
     /// Returns these arguments with `trust`, unless they already say how to verify the router.
-    pub(crate) fn or_trust(self, trust: Option<Trust>) -> Self {
+    pub fn or_trust(self, trust: Option<Trust>) -> Self {
         Self { stored_trust: self.stored_trust.or(trust), ..self }
     }
 
     /// Returns these arguments with a context's CA. A pin never applies to another context's key.
-    pub(crate) fn trusting(self, name: &str, context: &Context, is_url_given: bool) -> Self {
+    pub fn trusting(self, name: &str, context: &Context, is_url_given: bool) -> Self {
         let trust = |text| Trust::Pem { name: format!("the context {name}"), text };
         let stored_trust = context.ca.clone().map(trust);
         let is_decided = self.ca.is_some() || matches!(self.stored_trust, Some(Trust::Pinned(_)));
@@ -134,11 +134,11 @@ impl UrlArgs {
     }
 
     /// Creates a client for the scrolls of a tenant.
-    pub(crate) fn tenant_http(
+    pub fn tenant_http(
         &self,
         key: Option<&Secret>,
         local: &LocalArgs,
-    ) -> Result<Http, CliError> {
+    ) -> Result<Http, ConnectionError> {
         Ok(Request { args: self, key, role: Role::Tenant, local }.resolve()?.http()?)
     }
 
@@ -147,7 +147,7 @@ impl UrlArgs {
         let http = Http::for_routers(self.url(), &self.trust(), key)?
             .with_patience(self.deadlines.patience())
             .with_idle_timeout(self.deadlines.idle_timeout())
-            .with_notices(output::notice);
+            .with_notices(notice);
         match &self.pinned {
             Some(pinned) => http.following(pinned.login(key)),
             None => Ok(http),
@@ -213,25 +213,25 @@ impl AdminKeyArg {
 }
 
 impl LocalArgs {
-    pub(crate) fn is_given(&self) -> bool {
+    pub fn is_given(&self) -> bool {
         self.config.is_some() || self.data_dir.is_some()
     }
 }
 
 impl ClientArgs {
     /// Decides on the address, the CA and the key.
-    pub(crate) fn access(&self) -> Result<Access, CliError> {
+    pub fn access(&self) -> Result<Access, ConnectionError> {
         let (key, local) = (self.key.as_ref(), &LocalArgs::default());
         Request { args: &self.url, key, role: Role::Tenant, local }.resolve()
     }
 
     /// Creates a client for the tenant's scrolls.
-    pub fn http(&self) -> Result<Http, CliError> {
+    pub fn http(&self) -> Result<Http, ConnectionError> {
         self.http_with(&LocalArgs::default())
     }
 
     /// Like [`Self::http`], with the configuration and data at these locations.
-    pub(crate) fn http_with(&self, local: &LocalArgs) -> Result<Http, CliError> {
+    pub fn http_with(&self, local: &LocalArgs) -> Result<Http, ConnectionError> {
         self.url.tenant_http(self.key.as_ref(), local)
     }
 }
@@ -239,19 +239,19 @@ impl ClientArgs {
 impl AdminArgs {
     /// Decides on the address, the CA and the admin key, and loads the configuration of this
     /// machine.
-    pub(crate) fn access(&self) -> Result<(Access, LocalConfig), CliError> {
+    pub fn access(&self) -> Result<(Access, LocalConfig), ConnectionError> {
         let (key, local) = (self.key.admin_key.as_ref(), LocalConfig::find(&self.local)?);
         let request = Request { args: &self.url, key, role: Role::Admin, local: &self.local };
         Ok((request.resolve()?, local))
     }
 
     /// The routers' addresses and CA, wherever they are configured.
-    pub fn routers(&self) -> Result<UrlArgs, CliError> {
+    pub fn routers(&self) -> Result<UrlArgs, ConnectionError> {
         Ok(self.access()?.0.router)
     }
 
     /// Creates a client that presents the admin key, and loads the configuration of this machine.
-    pub fn http(&self) -> Result<(Http, LocalConfig), CliError> {
+    pub fn http(&self) -> Result<(Http, LocalConfig), ConnectionError> {
         let (access, local) = self.access()?;
         Ok((access.http()?, local))
     }
@@ -270,7 +270,7 @@ pub fn parse_secret(text: &str) -> Result<Secret, &'static str> {
 
 /// Parser for the path of a file or directory. It rejects a URL, which would name a local folder
 /// such as `s3:`.
-pub(crate) fn local_path() -> impl TypedValueParser<Value = PathBuf> {
+pub fn local_path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| {
         if is_url(&path) {
             return Err(
@@ -287,7 +287,7 @@ pub(crate) fn local_path() -> impl TypedValueParser<Value = PathBuf> {
 }
 
 /// Whether a path looks like a URL, or like remote storage in the notation of other programs.
-pub(crate) fn is_url(path: &Path) -> bool {
+pub fn is_url(path: &Path) -> bool {
     path.to_string_lossy().split_once(':').is_some_and(|(scheme, rest)| {
         // A single letter is a drive of Windows.
         let is_name = scheme.len() > 1 && !scheme.contains(['/', '\\']);

@@ -12,10 +12,14 @@ use ranch_api::logins::RouterList;
 use ranch_http_client::{Endpoints, Login};
 use ranch_net::tls::{CA_STEM, Certificate, certificates};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::notice;
 
-use super::contexts::{Context, Contexts};
-use super::login::{PINNED_MARK, to_pem};
-use crate::output;
+use crate::contexts::{Context, Contexts};
+
+/// Bytes of a certificate in one line of a PEM text.
+const PEM_LINE_BYTES: usize = 48;
+/// Precedes a stored CA that the routers present, so that others can log in by its id too.
+pub const PINNED_MARK: &str = "Pinned with --ca-id\n";
 
 /// The pinned context that a command uses.
 #[derive(Clone)]
@@ -45,6 +49,16 @@ impl Pinned {
 /// The first certificate in a PEM text.
 fn first_ca(pem: &str) -> Option<Certificate> {
     certificates(Path::new(CA_STEM), pem.as_bytes()).ok()?.into_iter().next()
+}
+
+pub fn to_pem(certificates: &[Certificate]) -> String {
+    let mut lines = Vec::new();
+    for certificate in certificates {
+        lines.push("-----BEGIN CERTIFICATE-----".to_owned());
+        lines.extend(certificate.der.chunks(PEM_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)));
+        lines.push("-----END CERTIFICATE-----".to_owned());
+    }
+    lines.join("\n") + "\n"
 }
 
 pub fn ca_id(pem: Option<&str>) -> Option<String> {
@@ -129,13 +143,13 @@ impl StoredLogin {
         });
         let result = result.await;
         if new.urls != old.urls {
-            output::notice(&format!("the context {name} now uses {}", new.urls));
+            notice(&format!("the context {name} now uses {}", new.urls));
         }
         if new.ca != old.ca {
-            output::notice(&format!("the context {name} now trusts only its cluster's new CA"));
+            notice(&format!("the context {name} now trusts only its cluster's new CA"));
         }
         if let Some(error) = result.err().filter(|_| self.endpoints_of(&new) != *asked) {
-            output::notice(&format!("warning: this holds only for this command: {error}"));
+            notice(&format!("warning: this holds only for this command: {error}"));
         }
     }
 }

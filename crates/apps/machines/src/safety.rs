@@ -1,50 +1,10 @@
-//! The status of the cluster, as far as a restart depends on it.
+//! Decides from the status of a cluster whether a node may stop. No I/O.
 
-use std::ops::Deref;
-
-use futures_util::future::LocalBoxFuture;
 use ranch_api::admin::{Check, Cluster, Shard};
-use ranch_http_client::api::admin;
-use ranch_http_client::{ClientError, Http};
 use ranch_platform::plural::counted_as;
-
-pub use ranch_api::admin::Node;
 
 /// Maximum entries that a replica may lack while another node is stopped.
 const LAG_MAX: u64 = 1_000;
-
-/// The status of the cluster at one moment.
-#[derive(Debug)]
-pub struct ClusterStatus(Cluster);
-
-impl Deref for ClusterStatus {
-    type Target = Cluster;
-
-    fn deref(&self) -> &Cluster {
-        &self.0
-    }
-}
-
-impl From<Cluster> for ClusterStatus {
-    fn from(cluster: Cluster) -> Self {
-        Self(cluster)
-    }
-}
-
-impl ClusterStatus {
-    /// Requests the status from a router.
-    #[inline(never)]
-    pub fn ask(http: &Http) -> LocalBoxFuture<'_, Result<Self, ClientError>> {
-        Box::pin(async move {
-            admin::cluster(http, "asking for the state of the ranch").await.map(Self)
-        })
-    }
-
-    /// The node with this name.
-    pub fn node(&self, name: &str) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.name == name)
-    }
-}
 
 /// The reason why no node may be stopped now, if there is one.
 pub fn blocking_reason(cluster: &Cluster) -> Option<String> {
@@ -60,7 +20,7 @@ pub fn blocking_reason(cluster: &Cluster) -> Option<String> {
 
 /// Like [`blocking_reason`], but accepts that the `skipped` nodes are down, as long as every group
 /// keeps its majority when one more node stops. Each drain checks that too, but not in a dry run.
-pub(super) fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Option<String> {
+pub fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Option<String> {
     let mut down = cluster.nodes.iter().filter(|node| node.state != "up");
     if down.clone().next().is_none() || skipped.is_empty() {
         return blocking_reason(cluster);

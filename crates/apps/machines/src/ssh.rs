@@ -1,5 +1,4 @@
-//! Runs shell scripts on a node's machine, through the operator's ssh command. Restarts, upgrades,
-//! deployments and the drill all reach machines this way.
+//! Runs shell scripts on a node's machine, through the operator's ssh command.
 //!
 //! Scripts travel on standard input, so any command works that runs its arguments elsewhere,
 //! whether or not it passes them through a shell: `ssh {} sudo`, or `docker exec -i {}`.
@@ -13,9 +12,7 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use ranch_api::admin::Node;
-
-use crate::error::CommandError;
-use crate::output;
+use ranch_terminal::{notice, text};
 
 /// A script's last line of output. Without it, `ssh -n` would seem to succeed.
 const END_MARK: &str = "ranch: script complete";
@@ -46,8 +43,6 @@ pub struct SshError {
     is_transient: bool,
 }
 
-impl CommandError for SshError {}
-
 impl SshError {
     /// Whether the login has worked, but not as root.
     pub fn lacks_root(&self) -> bool {
@@ -68,7 +63,7 @@ where
             result => return result,
         };
         let since = first_failure.get_or_insert_with(|| {
-            output::notice(&format!("{error}; retrying for {} s", RETRY_TIME.as_secs()));
+            notice(&format!("{error}; retrying for {} s", RETRY_TIME.as_secs()));
             Instant::now()
         });
         if since.elapsed() >= RETRY_TIME {
@@ -107,9 +102,9 @@ impl Ssh {
 
     /// The command that reaches a node's machine.
     pub fn command(&self, node: &Node) -> String {
-        let host = output::quoted_if_needed(host_and_port(node).0);
+        let host = text::quoted_if_needed(host_and_port(node).0);
         let parts: Vec<_> = self.0.split("{}").map(|it| it.replace("{host}", &host)).collect();
-        parts.join(&output::quoted_if_needed(&node.name))
+        parts.join(&text::quoted_if_needed(&node.name))
     }
 
     /// Runs a script as root, and returns its output. The script can use `variables`, `NODE_NAME`,
@@ -170,7 +165,7 @@ impl Ssh {
         let is_transient = matches!(ended.status.code(), None | Some(129 | 137 | 141 | 143 | 255))
             && !REFUSALS.iter().any(|refusal| message.contains(refusal));
         let message = message.trim().lines().map(str::trim).collect::<Vec<_>>().join("; ");
-        let reason = format!("{} ({})", output::escaped(&message), ended.status);
+        let reason = format!("{} ({})", text::escaped(&message), ended.status);
         Err(SshError { is_transient, ..self.error(node, reason) })
     }
 
@@ -194,7 +189,7 @@ fn script_file(script: &str, variables: &[(&str, &str)]) -> io::Result<File> {
     let mut header = "set -eu\nPATH=$PATH:/usr/sbin:/sbin\n".to_owned();
     header += "fail() { echo \"$*\" >&2; exit 1; }\n";
     for (name, value) in variables {
-        let _ = writeln!(header, "export {name}={}", output::quoted(value));
+        let _ = writeln!(header, "export {name}={}", text::quoted(value));
     }
     let mut file = tempfile::tempfile()?;
     // The parentheses keep a script from starting if only part of it arrives.

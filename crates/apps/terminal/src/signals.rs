@@ -59,7 +59,7 @@ impl StopSignals {
 #[cfg(unix)]
 impl StopSignals {
     /// Whether the command handles the signals itself.
-    pub(super) fn are_caught() -> bool {
+    pub fn are_caught() -> bool {
         ARE_CAUGHT.load(Relaxed)
     }
 

@@ -9,6 +9,7 @@ mod list;
 mod ranges;
 mod scrolls;
 mod search;
+pub mod temporary_tenants;
 mod transfer;
 
 use http::Method;

@@ -3,10 +3,11 @@
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use ranch_api::keys::{CreatedKey, EndedKey, Key, KeyStatus, Keys, RevokedKey};
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::{Call, percent_encode};
+use ranch_terminal::notice;
 use serde_json::json;
 
-use super::options::ClientArgs;
 use crate::admin::tenant::keys::{key_table, name_keys};
 use crate::admin::tenant::scope;
 use crate::error::{CliError, CommandError};
@@ -136,7 +137,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
     let created: CreatedKey = http.ask_json(&call).await?;
     let valid = keys.iter().filter(|key| key.status == KeyStatus::Active);
     for Key { key_id, .. } in valid.filter(|key| key.label.as_ref() == Some(&args.label)) {
-        output::notice(&format!(
+        notice(&format!(
             "warning: {key_id} has the same label, and stays valid; to replace it, run \
              `ranch key revoke {key_id}`"
         ));

@@ -4,13 +4,13 @@
 use std::env;
 
 use http::StatusCode;
+use ranch_connection::access::{Request, Role};
+use ranch_connection::local::{ADMIN_KEY_FILE, LocalConfig};
+use ranch_connection::options::{AdminArgs, parse_secret};
 use ranch_http_client::api::{Page, PhextClient};
 use ranch_http_client::{ClientError, Http};
 use ranch_proto::Pattern;
 
-use super::access::{Request, Role};
-use super::local::{ADMIN_KEY_FILE, LocalConfig};
-use super::options::{AdminArgs, parse_secret};
 use super::whoami::tenant_of_key;
 
 /// Whether this machine has neither a server's configuration nor its data.

@@ -2,10 +2,12 @@
 //! `ranch logout` removes one, too.
 
 use clap::{Args, Subcommand};
+use ranch_connection::access;
+use ranch_connection::contexts::{Context, ContextError, Contexts};
+use ranch_terminal::text;
 use serde_json::json;
 
-use super::{Context, ContextError, Contexts, syncs};
-use crate::connection::access;
+use super::syncs;
 use crate::error::CliError;
 use crate::output;
 
@@ -70,7 +72,7 @@ fn list() -> Result<(), CliError> {
     if results.is_empty() {
         return output::summary(&json, "there are no contexts: `ranch login ADDRESS` stores one");
     }
-    output::report(&json, &output::table(&rows))
+    output::report(&json, &text::table(&rows))
 }
 
 async fn switch(name: &str) -> Result<(), CliError> {
@@ -100,7 +102,7 @@ async fn remove(name: &str) -> Result<(), CliError> {
     let mut result = json!({"name": name, "removed": true});
     for sync in &running {
         let state = if sync.is_running() { "is stopping" } else { "has stopped" };
-        text += &output::escaped(&format!("; the sync of {} {state}", sync.folder));
+        text += &text::escaped(&format!("; the sync of {} {state}", sync.folder));
     }
     if !running.is_empty() {
         result["stopped_syncs"] = running.iter().map(|sync| sync.folder.as_str()).collect();

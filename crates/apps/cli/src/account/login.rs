@@ -15,27 +15,24 @@ use clap::Args;
 use futures_util::future::join_all;
 use http::StatusCode;
 use ranch_api::identity::TenantIdentity;
+use ranch_connection::address::{Address, Addresses};
+use ranch_connection::contexts;
+use ranch_connection::contexts::{Context, ContextError, Contexts};
+use ranch_connection::options::{DeadlineArgs, parse_secret};
+use ranch_connection::pinned::{PINNED_MARK, ca_id, to_pem};
 use ranch_http_client::{ClientError, Http, Trust, api, is_loopback_url};
 use ranch_net::tls::{Certificate, CertificateId, certificates};
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
+use ranch_terminal::notice;
 
-use super::address::{Address, Addresses};
-use super::contexts::{self, Context, ContextError, Contexts};
-use super::options::{DeadlineArgs, parse_secret};
-use super::pinned::ca_id;
 use super::whoami::tenant_of_key;
 use crate::error::{CliError, CommandError};
-use crate::output;
 
 /// The default time for retries. It is short, because a new address may have a typo.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Maximum time to check a further address, or a key that is already stored.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of a certificate in one line of a PEM text.
-const PEM_LINE_BYTES: usize = 48;
-/// Precedes a stored CA that the routers present, so that others can log in by its id too.
-pub const PINNED_MARK: &str = "Pinned with --ca-id\n";
 
 /// Arguments of `ranch login`.
 #[derive(Debug, Args)]
@@ -119,9 +116,9 @@ pub async fn run(args: LoginArgs) -> Result<(), CliError> {
     let http = Http::for_routers(&list, &trust(ca.as_deref()), None)?
         .with_patience(args.deadlines.patience_or(PATIENCE))
         .with_idle_timeout(args.deadlines.idle_timeout())
-        .with_notices(output::notice);
+        .with_notices(notice);
     if urls.iter().any(|url| !is_https(url) && !is_loopback_url(url.as_str())) {
-        output::notice("warning: with http://, others on the network can read the key and data");
+        notice("warning: with http://, others on the network can read the key and data");
     }
     // A shared address does not show that a pinned CA and another one belong to the same ranch.
     let edited = edited.filter(|(_, old)| {
@@ -205,7 +202,7 @@ async fn check_each_address(
                 if found.as_ref().map(|it| &it.instance) == expected.map(|it| &it.instance) => {}
             Err(ClientError::RateLimited { .. }) => {}
             Err(error) if error.is_transient() => {
-                output::notice(&format!("warning: {url} is not answering; check this address"));
+                notice(&format!("warning: {url} is not answering; check this address"));
             }
             Err(error) if !is_rejection(&error) => return Err(error.into()),
             _ => return Err(LoginError::OtherRanch { url: url.clone() }.into()),
@@ -264,26 +261,16 @@ async fn fetch_ca(urls: &str, id: CertificateId, patience: Duration) -> Result<S
     }
 }
 
-pub fn to_pem(certificates: &[Certificate]) -> String {
-    let mut lines = Vec::new();
-    for certificate in certificates {
-        lines.push("-----BEGIN CERTIFICATE-----".to_owned());
-        lines.extend(certificate.der.chunks(PEM_LINE_BYTES).map(|it| BASE64_STANDARD.encode(it)));
-        lines.push("-----END CERTIFICATE-----".to_owned());
-    }
-    lines.join("\n") + "\n"
-}
-
 /// The key in `RANCH_KEY`, unless `RANCH_URL` shows that it belongs to another ranch.
 fn key_in_variable(urls: &Addresses) -> Result<Option<Secret>, LoginError> {
     let Ok(key) = std::env::var("RANCH_KEY") else { return Ok(None) };
     let own = std::env::var("RANCH_URL").ok().filter(|value| !value.is_empty());
     let own = own.map(|own| Addresses::parse(&own, parse_address));
     if own.is_some_and(|own| !own.is_ok_and(|own| urls.overlaps(&own.to_string()))) {
-        output::notice("ignoring RANCH_KEY, because RANCH_URL names another address");
+        notice("ignoring RANCH_KEY, because RANCH_URL names another address");
         return Ok(None);
     }
-    output::notice("using the key in RANCH_KEY: unset it to enter another key");
+    notice("using the key in RANCH_KEY: unset it to enter another key");
     let invalid = |reason: &str| LoginError::Key { reason: format!("RANCH_KEY: {reason}") };
     parse_secret(&key).map(Some).map_err(invalid)
 }

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::{env, fs, io};
 
 use ranch_api::secrets::{Finding, Secrets};
+use ranch_connection::contexts::{Context, Contexts};
+use ranch_connection::key_file;
+use ranch_connection::local::{ADMIN_KEY_FILE, JOIN_SECRET_FILE, LocalConfig};
+use ranch_connection::options::LocalArgs;
 use ranch_http_client::api::Source;
 use ranch_proto::api_key::Secret;
 
-use super::contexts::{Context, Contexts};
-use super::key_file;
-use super::local::{ADMIN_KEY_FILE, JOIN_SECRET_FILE, LocalConfig};
-use super::options::LocalArgs;
 use crate::error::CommandError;
 
 #[derive(Debug, thiserror::Error)]

@@ -7,11 +7,10 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ranch_connection::contexts::{Contexts, directory};
 use ranch_proto::api_key::Secret;
 use ranch_proto::{backup, hex};
 use tokio::time::{Instant, sleep};
-
-use super::{Contexts, directory};
 
 const RECORDS: &str = "syncs";
 /// Time between two checks of the contexts, or of a record.

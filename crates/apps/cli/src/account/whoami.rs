@@ -2,13 +2,14 @@
 
 use clap::Args;
 use ranch_api::identity::TenantIdentity;
+use ranch_connection::access::{Access, Request, Role};
+use ranch_connection::contexts::Contexts;
+use ranch_connection::options::{AdminKeyArg, LocalArgs, UrlArgs, parse_secret};
 use ranch_http_client::{ClientError, Http, api};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::text;
 use serde_json::json;
 
-use super::access::{Access, Request, Role};
-use super::contexts::Contexts;
-use super::options::{AdminKeyArg, LocalArgs, UrlArgs, parse_secret};
 use crate::error::CliError;
 use crate::output;
 
@@ -58,7 +59,7 @@ pub async fn run(args: WhoamiArgs) -> Result<(), CliError> {
         "key_id": key_id,
         "context": access.context,
     });
-    output::report(&json, &output::table(&rows))
+    output::report(&json, &text::table(&rows))
 }
 
 /// The access of the commands for scrolls, or that of an administrator who has no tenant's key.

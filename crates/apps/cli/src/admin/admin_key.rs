@@ -1,15 +1,15 @@
 //! `ranch admin-key` lists, creates and revokes admin keys.
 
 use clap::{Args, Subcommand};
+use ranch_connection::access::Role;
+use ranch_connection::options::{AdminArgs, parse_secret};
 use ranch_http_client::Call;
 use ranch_http_client::api::admin;
 use ranch_proto::api_key::Secret;
 use serde_json::{Value, json};
 
 use super::tenant::{cell, key_table, print};
-use crate::connection::access::Role;
-use crate::connection::login::invitation;
-use crate::connection::options::{AdminArgs, parse_secret};
+use crate::account::login::invitation;
 use crate::error::CliError;
 use crate::{output, time};
 

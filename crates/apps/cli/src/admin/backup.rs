@@ -12,16 +12,16 @@ use ranch_backup::{
     Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, PruneResult,
     RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
 };
+use ranch_connection::options::{AdminArgs, DeadlineArgs};
 use ranch_platform::plural::{counted, counted_as};
+use ranch_terminal::{duration, notice, text};
 use serde_json::json;
 
 pub use restore::{RestoreArgs, restore};
 
-use crate::connection::options::{AdminArgs, DeadlineArgs};
 use crate::error::{CliError, CommandError};
 use crate::output::{self, human_bytes};
 use crate::process::platform;
-use crate::time;
 use repository::{CONSOLE, RepositoryArgs, location};
 
 impl CommandError for BackupError {}
@@ -73,7 +73,7 @@ pub struct BackupArgs {
     prune: bool,
     /// Schedule backups at this interval, such as 1m, 1h or 1d, instead of taking one.
     #[arg(long, value_name = "PERIOD", conflicts_with_all = ["list", "prune", "new_key"])]
-    #[arg(value_parser = time::seconds(1..=EVERY_S_MAX))]
+    #[arg(value_parser = duration::seconds(1..=EVERY_S_MAX))]
     every: Option<u64>,
     /// Accept a destination that lacks the repository of its earlier backups, such as a new disk.
     #[arg(long, conflicts_with_all = ["list", "prune", "new_key", "forget", "due"])]
@@ -215,7 +215,7 @@ fn conclude(RunResult { taken, pruned }: RunResult) -> Result<(), BackupError> {
 }
 
 fn report_backup(taken: &BackupSummary) {
-    output::notice(&format!(
+    notice(&format!(
         "{} with {} ({}) in {}, {} of them new ({}), in {:.1} s",
         counted(taken.tenants, "tenant"),
         counted(taken.scrolls, "scroll"),
@@ -227,19 +227,19 @@ fn report_backup(taken: &BackupSummary) {
     ));
     if taken.repaired_chunks > 0 {
         let chunks = counted(taken.repaired_chunks, "damaged chunk");
-        output::notice(&format!("fetched {chunks} again"));
+        notice(&format!("fetched {chunks} again"));
     }
     for loss in &taken.lost {
-        output::notice(&loss.to_string());
+        notice(&loss.to_string());
     }
     for name in &taken.unreadable_backups {
-        output::notice(&format!("cannot read backup {name}: `ranch verify DIR` gives the reason"));
+        notice(&format!("cannot read backup {name}: `ranch verify DIR` gives the reason"));
     }
     if !taken.missing_tenants.is_empty() {
-        output::notice(&format!("missing tenants: {}", taken.missing_tenants.join(", ")));
+        notice(&format!("missing tenants: {}", taken.missing_tenants.join(", ")));
     }
     if !taken.marked_tenants.is_empty() {
-        output::notice(&format!(
+        notice(&format!(
             "incomplete because of a loss or an unfinished restore: {}. `ranch status` says what \
              to do",
             taken.marked_tenants.join(", ")
@@ -253,15 +253,15 @@ fn report_pruning(pruned: &PruneResult) {
     let (backups, chunks) = (counted(*backups, "old backup"), counted(*chunks, "chunk"));
     output::advice(&format!("removed {backups} and {chunks}"));
     if let Some(name) = spared {
-        output::notice(&format!("kept {name}, because no newer backup is intact"));
+        notice(&format!("kept {name}, because no newer backup is intact"));
     }
     for name in last_copies {
-        output::notice(&format!(
+        notice(&format!(
             "kept {name}, because it has the last copy of missing or incomplete tenants"
         ));
     }
     for (name, pins) in being_restored {
-        output::notice(&format!(
+        notice(&format!(
             "kept {name} for an unfinished restore: run that restore again, or give it up with \
              `ranch restore DIR --abandon`. If its ranch is gone, delete {}",
             pins.display()
@@ -269,7 +269,7 @@ fn report_pruning(pruned: &PruneResult) {
     }
     if *of_other_clusters > 0 {
         let backups = counted(*of_other_clusters, "backup");
-        output::notice(&format!("kept {backups} of other ranches, which --list shows"));
+        notice(&format!("kept {backups} of other ranches, which --list shows"));
     }
 }
 
@@ -300,13 +300,13 @@ async fn list(repository: &RepositoryOptions) -> Result<(), CliError> {
                 rows.push(cells);
             }
             Err(error) => {
-                output::notice(&format!("ranch: {error}"));
+                notice(&format!("ranch: {error}"));
                 listed.push(json!({"backup": name, "damaged": error.to_string()}));
                 rows.push(vec![name, "damaged".to_owned()]);
             }
         }
     }
-    output::report(&listed, &output::table(&rows))
+    output::report(&listed, &text::table(&rows))
 }
 
 /// Checks the integrity of backups.
@@ -324,18 +324,18 @@ pub async fn verify(args: VerifyArgs) -> Result<(), CliError> {
         } = backup;
         let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
         for fault in &faults {
-            output::notice(&format!("{name}: {fault}"));
+            notice(&format!("{name}: {fault}"));
         }
         if faults.is_empty() && !output::is_json() {
             let (scrolls, bytes) = (counted(scrolls, "scroll"), counted(storage_bytes, "byte"));
             output::line(&format!("{name} is intact: {scrolls}, {bytes}"))?;
         }
         if !missing_tenants.is_empty() {
-            output::notice(&format!("{name} is partial, without: {}", missing_tenants.join(", ")));
+            notice(&format!("{name} is partial, without: {}", missing_tenants.join(", ")));
         }
         if !marked_tenants.is_empty() {
             let tenants = marked_tenants.join(", ");
-            output::notice(&format!(
+            notice(&format!(
                 "{name} was taken after a loss or during a restore, and is incomplete for: \
                  {tenants}"
             ));

@@ -9,12 +9,13 @@ use http::Method;
 use ranch_api::admin::{
     Cluster, ClusterChanges, ClusterPlan, ClusterSettings, PlanStep, StepKind, TenantMove,
 };
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::api::admin::{self, CLUSTER};
 use ranch_http_client::{Call, Http};
 use ranch_platform::plural::counted;
 use ranch_proto::history_retention::parse_period;
+use ranch_terminal::text;
 
-use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
 use crate::output;
 
@@ -281,11 +282,11 @@ fn plan_text(plan: &ClusterPlan) -> String {
         let [now, then] = [node.bytes, node.planned_bytes].map(output::human_bytes);
         vec![node.name.clone(), now, then, free]
     }));
-    let nodes = output::table(&nodes);
+    let nodes = text::table(&nodes);
     if plan.steps.is_empty() {
         return format!("{nodes}\nnothing to move");
     }
     let mut steps = vec![vec!["STEP".to_owned(), "REASON".to_owned()]];
     steps.extend(plan.steps.iter().map(|step| vec![action(step), step.reason.clone()]));
-    format!("{nodes}\n{}", output::table(&steps))
+    format!("{nodes}\n{}", text::table(&steps))
 }

@@ -2,9 +2,9 @@
 //! that a running node has not read.
 
 use ranch_api::admin::{Check, Cluster, Node};
+use ranch_connection::local::LocalConfig;
+use ranch_terminal::notice;
 
-use crate::connection::local::LocalConfig;
-use crate::output;
 use crate::process::build;
 
 /// Describes the settings of this machine's configuration that differ from those with which its
@@ -39,10 +39,10 @@ pub fn warn(local: &LocalConfig, cluster: &Cluster) {
     let file = local.config_file.as_ref().map(|file| format!("{}: ", file.display()));
     let file = file.unwrap_or_default();
     for note in cluster.notes.iter().filter(|note| note.starts_with("[cluster] ")) {
-        output::notice(&format!("{file}{note}"));
+        notice(&format!("{file}{note}"));
     }
     for finding in cluster.checks.iter().filter(|it| it.code == Check::TENANTS_FILE.code) {
-        output::notice(&format!("warning: {}", finding.message));
+        notice(&format!("warning: {}", finding.message));
     }
 }
 

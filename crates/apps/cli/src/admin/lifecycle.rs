@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ranch_api::admin::{Cluster, NodeResponse};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Http;
 use ranch_http_client::api::admin;
 use serde_json::{Value, json};
 
 use super::cluster::wait_for_moves;
 use super::restart::{self, RestartArgs};
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
 use crate::output;
 use token::TokenArgs;

@@ -4,12 +4,13 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, StringValueParser, TypedValueParser};
 use http::Method;
 use ranch_api::admin::{HOLD_S_MAX, NotificationSettings, NotificationStatus, WebhookFormat};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
 use ranch_proto::api_key::Secret;
+use ranch_terminal::{duration, notice};
 
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
-use crate::{output, time};
+use crate::output;
 
 const PATH: &str = "/api/v2/admin/notifications";
 
@@ -29,7 +30,7 @@ pub struct NotifyArgs {
     format: Option<WebhookFormat>,
     /// Time for which a problem must last before it is sent [default: 5m].
     #[arg(long, value_name = "PERIOD", requires = "webhook")]
-    #[arg(value_parser = time::seconds(1..=HOLD_S_MAX))]
+    #[arg(value_parser = duration::seconds(1..=HOLD_S_MAX))]
     hold: Option<u64>,
     /// Send all warnings, not only urgent ones such as a nearly full disk.
     #[arg(long, requires = "webhook")]
@@ -83,7 +84,7 @@ pub async fn run(args: NotifyArgs) -> Result<(), CliError> {
         omits_heartbeat && http.ask_json::<NotificationStatus>(&show).await?.heartbeat;
     let status: NotificationStatus = http.ask_json(&call).await?;
     if drops_heartbeat {
-        output::notice("the heartbeat is now off; to keep it, repeat this with --heartbeat URL");
+        notice("the heartbeat is now off; to keep it, repeat this with --heartbeat URL");
     }
     let has_tested = args.test || args.webhook.is_some();
     output::report(&status, &describe(&status, has_tested))

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use http::StatusCode;
 use ranch_api::admin::{RecoverRequest, RecoverResponse};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::{Attempts, Call, ClientError, Http};
 
-use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
 use crate::output;
 

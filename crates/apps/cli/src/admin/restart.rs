@@ -2,24 +2,24 @@
 //! `ranch upgrade` and `ranch deploy` restart them in the same way.
 
 pub(crate) mod drain_note;
-pub mod status;
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures_util::future::LocalBoxFuture;
-use ranch_api::admin::{Check, NodeResponse};
+use ranch_api::admin::{Check, Cluster, Node, NodeResponse};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Http;
-use ranch_http_client::api::admin::node_action;
+use ranch_http_client::api::admin::{cluster, node_action};
+use ranch_machines::safety::blocking_reason_without;
+use ranch_machines::ssh::Ssh;
 use ranch_platform::plural::counted;
+use ranch_terminal::{duration, notice};
 use serde_json::json;
 
-use super::ssh::Ssh;
-use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
-use crate::{output, time};
-use status::{ClusterStatus, Node, blocking_reason_without};
+use crate::output;
 
 /// Interval at which a restarted node is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
@@ -53,7 +53,7 @@ pub struct RestartArgs {
     ssh: Option<Ssh>,
     /// Seconds to wait for a restarted node to become healthy.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
-    #[arg(value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(value_parser = duration::seconds(0..=u64::MAX))]
     wait_s: u64,
     #[command(flatten)]
     admin: AdminArgs,
@@ -85,7 +85,7 @@ pub async fn run(args: RestartArgs) -> Result<(), CliError> {
     let command = command.unwrap_or_default();
     let (http, _) = admin.http()?;
     let is_named = |node: &Node, name: &str| node.name == name || node.id.to_string() == name;
-    let status = ClusterStatus::ask(&http).await?;
+    let status = http.ask_status(true).await?;
     let is_unknown = |name: &&String| !status.nodes.iter().any(|node| is_named(node, name));
     if let Some(name) = names.iter().find(is_unknown) {
         return Err(RestartError::UnknownNode { name: name.clone() }.into());
@@ -120,7 +120,7 @@ async fn restart_service(ssh: &Ssh, node: &Node) -> Result<(), RestartError> {
 /// An administrator's access to a cluster, as far as a rolling restart needs it.
 pub trait Admin {
     /// The status. If `is_patient`, the request outlasts a short outage.
-    fn ask_status(&self, is_patient: bool) -> LocalBoxFuture<'_, Result<ClusterStatus, CliError>>;
+    fn ask_status(&self, is_patient: bool) -> LocalBoxFuture<'_, Result<Cluster, CliError>>;
 
     /// Drains or undrains a node.
     fn act<'a>(
@@ -131,11 +131,11 @@ pub trait Admin {
 }
 
 impl Admin for Http {
-    fn ask_status(&self, is_patient: bool) -> LocalBoxFuture<'_, Result<ClusterStatus, CliError>> {
+    fn ask_status(&self, is_patient: bool) -> LocalBoxFuture<'_, Result<Cluster, CliError>> {
         Box::pin(async move {
             let hasty = self.without_retries();
-            let status = ClusterStatus::ask(if is_patient { self } else { &hasty }).await?;
-            Ok(status)
+            let http = if is_patient { self } else { &hasty };
+            Ok(cluster(http, "asking for the state of the ranch").await?)
         })
     }
 
@@ -193,7 +193,7 @@ impl Rolling<'_> {
             let is_behind = status.checks.iter().any(|it| it.code == Check::REPLICA_BEHIND.code);
             let is_returning = count("down") == 0 && (count("starting") > 0 || is_behind);
             if is_returning && limit == PROBLEM_TIMEOUT {
-                output::notice(&format!("waiting, because {trouble}"));
+                notice(&format!("waiting, because {trouble}"));
                 limit = limit.saturating_add(Duration::from_secs(self.wait_s.max(1)));
             }
             if began.elapsed() >= limit {

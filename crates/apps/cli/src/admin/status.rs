@@ -8,15 +8,17 @@ use ranch_api::admin::{
     Severity, Shard, Task, Tolerance,
 };
 use ranch_api::operations::TenantOperation;
+use ranch_connection::local;
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
 use ranch_http_client::api::admin::{BRIEF_CLUSTER, CLUSTER};
 use ranch_net::tls::{CertFiles, ROUTER_STEM, TlsError, certificates};
 use ranch_platform::plural::counted;
+use ranch_terminal::{notice, text};
 use serde_json::{Value, json};
 
 use super::ineffective;
-use crate::connection::options::AdminArgs;
-use crate::connection::{client_check, local};
+use crate::account::client_check;
 use crate::error::CliError;
 use crate::output;
 use crate::scrolls::operations;
@@ -67,13 +69,13 @@ pub async fn run(args: StatusArgs) -> Result<(), CliError> {
     // The router may reach no node that could report this.
     let waiting = local.config.address_book().waiting;
     if !waiting.is_empty() {
-        output::notice(&waiting);
+        notice(&waiting);
     }
     if local.config.is_removed() {
-        output::notice("this machine has left its cluster: `ranch reset` lets it join again");
+        notice("this machine has left its cluster: `ranch reset` lets it join again");
     }
     if let Some(error) = invalid_router_certificate(&local) {
-        output::notice(&error.to_string());
+        notice(&error.to_string());
     }
     // The JSON output has always listed the tenants.
     let path = if output::is_json() { CLUSTER } else { BRIEF_CLUSTER };
@@ -113,11 +115,11 @@ fn keep_local_pids(json: &mut Value, is_local: impl Fn(&str) -> bool) {
 
 fn text(response: &ClusterResponse) -> String {
     let cluster = &response.cluster;
-    let mut nodes = output::table(&node_rows(response));
+    let mut nodes = text::table(&node_rows(response));
     if !cluster.routers.is_empty() {
-        nodes = [nodes, output::table(&router_rows(&cluster.routers))].join("\n");
+        nodes = [nodes, text::table(&router_rows(&cluster.routers))].join("\n");
     }
-    let shards = output::table(&shard_rows(response));
+    let shards = text::table(&shard_rows(response));
     let count = response.count_tenants(None);
     let version = cluster.cluster_version;
     let tenants = format!("cluster version {version}\n{}\n", counted(count, "tenant"));
@@ -167,7 +169,7 @@ fn tasks_text(tasks: &[Task]) -> String {
         vec![node, task.name.clone(), runs, or_dash(run), or_dash(error)]
     };
     let heading = ["NODE", "TASK", "RUNS", "LAST RUN", "LAST ERROR"];
-    output::table(&with_heading(&heading, tasks.iter().map(row)))
+    text::table(&with_heading(&heading, tasks.iter().map(row)))
 }
 
 /// The warnings and then the problems. The findings of each check are followed by its remedy.

@@ -12,15 +12,16 @@ use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
 pub use keys::key_table;
 use ranch_api::admin::ProfileName;
+use ranch_connection::access::Role;
+use ranch_connection::options::{AdminArgs, parse_secret};
 use ranch_http_client::Call;
 use ranch_http_client::api::{NewTenant, admin};
 use ranch_proto::api_key::Secret;
 use ranch_proto::ids::is_tenant_id;
+use ranch_terminal::text;
 use serde_json::Value;
 
-use crate::connection::access::Role;
-use crate::connection::login::invitation;
-use crate::connection::options::{AdminArgs, parse_secret};
+use crate::account::login::invitation;
 use crate::error::CliError;
 use crate::output;
 
@@ -177,7 +178,7 @@ pub fn print(answer: &Value) -> Result<(), CliError> {
         _ => cell(Some(value)),
     };
     let rows: Vec<_> = fields.map(|(name, value)| vec![name.clone(), text(name, value)]).collect();
-    output::report(answer, &output::table(&rows))
+    output::report(answer, &text::table(&rows))
 }
 
 async fn add(args: AddArgs) -> Result<(), CliError> {
@@ -207,7 +208,7 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
 async fn list(access: &AdminArgs) -> Result<(), CliError> {
     let answer = admin::tenants(&access.http()?.0).await?;
     let tenants = answer.get("tenants").and_then(Value::as_array);
-    output::report(&answer, &output::table(&rows(&COLUMNS, tenants.map_or(&[], Vec::as_slice))))
+    output::report(&answer, &text::table(&rows(&COLUMNS, tenants.map_or(&[], Vec::as_slice))))
 }
 
 /// Columns of the list of tenants.

@@ -4,12 +4,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use ranch_api::admin::{Verdict, VerifiedShard, VerifyResponse};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
+use ranch_terminal::{duration, text};
 use serde_json::Value;
 
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
-use crate::{output, time};
+use crate::output;
 
 /// Maximum seconds that a request waits for results; large shards take several requests.
 const WAIT_S: u64 = 20;
@@ -28,7 +29,7 @@ The ranch replaces replicas that differ from a majority; `ranch status` shows th
 pub struct VerifyStateArgs {
     /// Maximum time to wait for all shards, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 3_600)]
-    #[arg(value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(value_parser = duration::seconds(0..=u64::MAX))]
     timeout_s: u64,
     #[command(flatten)]
     admin: AdminArgs,
@@ -70,7 +71,7 @@ fn text(response: &VerifyResponse) -> String {
     let heading = ["SHARD", "VERDICT", "ENTRY", "HASH", "REPLICAS"].map(str::to_owned).to_vec();
     let rows = std::iter::once(heading).chain(groups(response).map(row)).collect::<Vec<_>>();
     let differences: Vec<_> = groups(response).flat_map(differences).collect();
-    [output::table(&rows), differences.concat()].concat()
+    [text::table(&rows), differences.concat()].concat()
 }
 
 fn name(group: &VerifiedShard) -> String {

@@ -3,10 +3,10 @@
 //! The speed of a machine drifts, so a ratio is taken within each round, never between rounds.
 
 use ranch_platform::plural::counted;
+use ranch_terminal::text;
 use serde::Serialize;
 
 use super::report::{Report, Times};
-use crate::output;
 
 /// One figure of one target over all rounds.
 #[derive(Debug, Serialize)]
@@ -90,7 +90,7 @@ impl Comparison {
         let failed: u64 = self.rounds.iter().flatten().map(Report::failed).sum();
         let (rounds, failed) =
             (counted(self.rounds.len(), "round"), counted(failed, "failed request"));
-        format!("{}{rounds}, {failed}\n", output::table(&rows))
+        format!("{}{rounds}, {failed}\n", text::table(&rows))
     }
 }
 

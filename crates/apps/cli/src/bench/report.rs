@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::ValueEnum;
 use hdrhistogram::Histogram;
 use ranch_platform::plural::counted;
+use ranch_terminal::text;
 use serde::Serialize;
 
 use super::load::Measurements;
 use super::{BenchArgs, TargetKind};
-use crate::output;
 
 /// Heading of the rows that show intervals.
 pub const ROW_HEADING: &str =
@@ -164,7 +164,7 @@ impl Report {
             ["", "COUNT", "PER S", "MEAN", "P50", "P90", "P95", "P99", "P99.9", "MAX (ms)"];
         let heading = heading.map(str::to_owned).to_vec();
         let rows = self.operations.iter().map(|(kind, times)| times.row(kind));
-        let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
+        let table = text::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
         let failures = self.failures.iter();
         let mut failures: Vec<_> =
             failures.map(|(why, count)| format!("FAILED {count} x {why}")).collect();

@@ -6,11 +6,10 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use ranch_terminal::notice;
+use ranch_terminal::signals::StopSignals;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
-
-use super::shutdown::StopSignals;
-use crate::output;
 
 /// Listens on a separate thread, because the command may be blocked on its input.
 pub fn report_outcome() -> io::Result<()> {
@@ -23,7 +22,7 @@ pub fn report_outcome() -> io::Result<()> {
             // The notice can block, so a second Ctrl-C ends the process without it.
             let always = Arc::new(AtomicBool::new(true));
             let _ = signal_hook::flag::register_conditional_default(SIGINT, always);
-            output::notice(if ranch_http_client::stop_changes() {
+            notice(if ranch_http_client::stop_changes() {
                 "ranch: interrupted; this request may have been applied"
             } else {
                 "ranch: interrupted; this request changed nothing"

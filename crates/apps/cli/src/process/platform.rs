@@ -16,38 +16,6 @@ pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result
     std::os::windows::fs::FileExt::seek_read(file, buffer, offset)
 }
 
-/// Whether a file or directory exists and belongs to this user. A link counts by its own owner.
-#[cfg(unix)]
-pub(crate) fn is_own(path: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-
-    path.symlink_metadata().is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw())
-}
-
-/// On Windows, the permissions of a user's folders keep other users from creating files there.
-#[cfg(windows)]
-pub(crate) fn is_own(path: &Path) -> bool {
-    path.exists()
-}
-
-/// Whether a directory is like the volume of a container: it is a mount point, or its parent is not
-/// writable. Files beside it cannot be created, or may be lost with the container.
-#[cfg(unix)]
-pub(crate) fn is_volume(dir: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-
-    use rustix::fs::{Access, access};
-
-    let parent = dir.join("..");
-    let (Ok(inner), Ok(outer)) = (dir.metadata(), parent.metadata()) else { return false };
-    inner.dev() != outer.dev() || access(&parent, Access::WRITE_OK).is_err()
-}
-
-#[cfg(windows)]
-pub(crate) fn is_volume(_: &Path) -> bool {
-    false
-}
-
 /// Lowers the priority of this thread and of the threads that it starts. When they compete with
 /// other processes for a processor, they get about a tenth of its time.
 pub(crate) fn lower_priority() {
@@ -90,16 +58,6 @@ pub(crate) fn input_file() -> io::Result<File> {
 #[cfg(windows)]
 pub(crate) fn input_file() -> io::Result<File> {
     std::os::windows::io::AsHandle::as_handle(&io::stdin()).try_clone_to_owned().map(File::from)
-}
-
-/// Moves the cursor of the terminal on standard error to the beginning of its line, and clears the
-/// line.
-pub(crate) fn clear_line() {
-    // The next message is still readable if this fails.
-    #[cfg(unix)]
-    let _ = io::Write::write_all(&mut io::stderr(), b"\r\x1b[K");
-    #[cfg(windows)]
-    let _ = console::Term::stderr().clear_line();
 }
 
 /// Lets the terminal on standard output interpret colours. Returns false if it cannot.

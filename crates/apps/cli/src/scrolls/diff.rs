@@ -8,11 +8,12 @@ use clap::Args;
 use http::StatusCode;
 use ranch_api::batch::batches;
 use ranch_api::ranges::{Differences, ScrollDifference};
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::api::PhextClient;
 use ranch_proto::Pattern;
+use ranch_terminal::notice;
 
 use super::scroll::phext_client;
-use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::{output, time};
 use texts::Texts;
@@ -66,7 +67,7 @@ pub async fn run(args: DiffArgs) -> Result<(), CliError> {
         let page = client.diff(&pattern, &pairs).await.inspect_err(|error| {
             // Protected deletions outlive the complete history that a comparison needs.
             if error.status() == Some(StatusCode::GONE) {
-                output::notice(
+                notice(
                     "`ranch revert` may still bring back deleted scrolls; try it with --dry-run",
                 );
             }

@@ -8,16 +8,17 @@ use std::{env, fs, io};
 
 use bytes::Bytes;
 use clap::Args;
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{PhextClient, Precondition, Reply};
 use ranch_platform::text_file;
 use ranch_proto::Coordinate;
+use ranch_terminal::notice;
 use serde_json::json;
 use tokio::process::Command;
 
 use super::scroll::{phext_client, print_response};
 use super::windows_paths;
-use crate::connection::options::ClientArgs;
 use crate::error::{CliError, CommandError};
 use crate::output;
 
@@ -211,7 +212,7 @@ async fn save(
         Err(error) if error.is_precondition() => Err(EditError::Conflict { at: at.clone() }),
         Err(error) => Err(error.into()),
         Ok(reply) => {
-            output::notice(&format!("{at} has changed while you edited it; merged both changes"));
+            notice(&format!("{at} has changed while you edited it; merged both changes"));
             Ok(reply)
         }
     }

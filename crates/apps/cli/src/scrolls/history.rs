@@ -3,16 +3,17 @@
 use clap::{ArgGroup, Args};
 use http::{Method, StatusCode};
 use ranch_api::history::{History, Version, VersionOp};
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{PhextClient, RangeRequest};
 use ranch_proto::phext::DEFAULT_PHEXT;
+use ranch_terminal::{notice, text};
 use serde_json::json;
 
 use super::ranges::{self, RangeError, ReportArgs};
 use super::scroll::{phext_clause, phext_client, print_response};
 use super::usage;
 use crate::admin::tenant::cell;
-use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::{output, time};
 
@@ -138,12 +139,12 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
         return output::json(&found);
     }
     if is_empty {
-        output::notice(&format!("{at} has no versions{}", phext_clause("in", &client)));
+        notice(&format!("{at} has no versions{}", phext_clause("in", &client)));
     }
     // The list is right without this notice.
     client.http = client.http.without_retries();
     if let Some(usage) = client.usage().await.ok().filter(|it| it.history_complete_from > 0) {
-        output::notice(&format!("the history is complete {}", usage::completeness(&usage)));
+        notice(&format!("the history is complete {}", usage::completeness(&usage)));
     }
     Ok(())
 }
@@ -193,19 +194,19 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
         let (method, endpoint, verb) = (Method::POST, "restore", "restoring");
         let trial = RangeRequest { method, endpoint, argument: Some(selection), pairs, verb };
         match client.run_range(trial).await {
-            Ok(_) => output::notice("to restore what the history still has, add --skip-lost"),
+            Ok(_) => notice("to restore what the history still has, add --skip-lost"),
             Err(error) if error.is_gone() => {
-                output::notice("choose a later --at; `ranch usage` shows where the history begins");
+                notice("choose a later --at; `ranch usage` shows where the history begins");
             }
             Err(_) => {}
         }
     } else if refusal == Some(StatusCode::CONFLICT) && args.extent.operation {
-        output::notice("without --operation, a revert also replaces later changes; try --dry-run");
+        notice("without --operation, a revert also replaces later changes; try --dry-run");
     } else if result.is_ok() && args.extent.skip_lost {
         // The report cannot count the scrolls that the history has forgotten.
         client.http = client.http.without_retries();
         if client.revision_at(&args.moment).await.is_err_and(|it| it.is_gone()) {
-            output::notice(
+            notice(
                 "the history is incomplete at that point, so more scrolls may be missing; `ranch \
                  list --deleted` shows the deleted ones that it has",
             );
@@ -214,7 +215,7 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
     let done = result?;
     let lists_scrolls = done.kept.is_some() || !done.missed.is_empty();
     if done.may_be_incomplete && (done.dry_run || lists_scrolls) {
-        output::notice(&RangeError::ForgottenChanges.to_string());
+        notice(&RangeError::ForgottenChanges.to_string());
     }
     match () {
         () if done.dry_run => Ok(()),
@@ -227,7 +228,7 @@ pub async fn revert(args: RevertArgs) -> Result<(), CliError> {
 /// The shell command that restores a revision of the scroll at `at`.
 pub fn revert_command(client: &PhextClient, at: &str, revision: u64) -> String {
     let phext = client.phext.as_deref().filter(|phext| *phext != DEFAULT_PHEXT);
-    let phext = phext.map(|phext| format!(" --phext={}", output::quoted(phext)));
+    let phext = phext.map(|phext| format!(" --phext={}", text::quoted(phext)));
     let end = if at.starts_with('-') { " --" } else { "" };
-    format!("ranch revert --at {revision}{}{end} {}", phext.unwrap_or_default(), output::quoted(at))
+    format!("ranch revert --at {revision}{}{end} {}", phext.unwrap_or_default(), text::quoted(at))
 }

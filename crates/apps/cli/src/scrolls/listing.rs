@@ -1,6 +1,7 @@
 //! `ranch phexts`, and lists in JSON, which are printed page by page.
 
 use clap::Args;
+use ranch_connection::options::{LocalArgs, UrlArgs, parse_secret};
 use ranch_http_client::api::PAGE;
 use ranch_http_client::{Call, ClientError};
 use ranch_proto::api_key::Secret;
@@ -8,7 +9,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::admin::tenant::cell;
-use crate::connection::options::{LocalArgs, UrlArgs, parse_secret};
 use crate::error::CliError;
 use crate::output;
 

@@ -18,15 +18,15 @@ use std::io;
 use std::time::Duration;
 
 use clap::Args;
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::api::PhextClient;
 use ranch_http_client::{ClientError, IDLE_TIMEOUT};
 use ranch_proto::Coordinate;
+use ranch_terminal::{duration, notice};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::scroll::{TTL_S_MAX, phext_client};
-use crate::connection::options::ClientArgs;
 use crate::error::{CliError, CommandError};
-use crate::{output, time};
 #[cfg(unix)]
 use guard as platform;
 pub use platform::is_guard;
@@ -68,14 +68,14 @@ pub struct LockArgs {
     name: Coordinate,
     /// Time after which the lock expires unless it is renewed: seconds, or a period such as `2m`.
     #[arg(long, value_name = "DURATION", default_value_t = 15)]
-    #[arg(value_parser = time::seconds(1..=TTL_S_MAX))]
+    #[arg(value_parser = duration::seconds(1..=TTL_S_MAX))]
     ttl: u64,
     /// Maximum time to wait for the lock [default: no limit].
-    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=u32::MAX.into()))]
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=u32::MAX.into()))]
     wait: Option<u64>,
     /// Grace period after SIGTERM before the command is killed [default: no limit while it and
     /// `ranch lock` run, then 30s].
-    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=TTL_S_MAX))]
     kill_after: Option<u64>,
     #[command(flatten)]
     client: ClientArgs,
@@ -143,7 +143,7 @@ pub async fn run(args: LockArgs) -> Result<(), CliError> {
         Ok(Ok(())) => {}
         _ if is_lost => {}
         Ok(Err(error)) if error.is_precondition() => return Err(lock.lost(&error).into()),
-        _ => output::notice(&format!("cannot release {}; it expires by itself", lock.name)),
+        _ => notice(&format!("cannot release {}; it expires by itself", lock.name)),
     }
     Ok(outcome?)
 }
@@ -172,7 +172,7 @@ async fn supervise(
     let left = lock.kill_deadline().saturating_duration_since(Instant::now());
     let limit = left.min(stop_timeout(lock.ttl)).min(kill_after.unwrap_or(Duration::MAX));
     if timeout(limit + KILL_TIMEOUT, processes.stop(limit)).await.is_err() {
-        output::notice("some processes of the command cannot be killed, and still run");
+        notice("some processes of the command cannot be killed, and still run");
     }
     Err(error)
 }
@@ -204,7 +204,7 @@ async fn finish(
             () = sleep(BACKGROUND_TIMEOUT) => {
                 // A full pipe must not block the renewals.
                 let message = "stopping the processes that the command has left in the background";
-                tokio::task::spawn_blocking(|| output::notice(message));
+                tokio::task::spawn_blocking(|| notice(message));
             }
         }
     }
@@ -236,7 +236,7 @@ impl Lock {
                     return Err(LockError::Held { name, holder }.into());
                 }
                 if !std::mem::replace(&mut has_waited, true) {
-                    output::notice(&format!("waiting for {name}, which is locked by {holder:?}"));
+                    notice(&format!("waiting for {name}, which is locked by {holder:?}"));
                 }
                 sleep(POLL_INTERVAL.mul_f64(0.5 + fastrand::f64())).await;
             } else if lock.claim().await? {

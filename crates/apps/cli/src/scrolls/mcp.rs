@@ -18,14 +18,15 @@ use futures_util::future::{AbortHandle, abortable};
 use futures_util::stream::FuturesUnordered;
 use http::header::CONTENT_TYPE;
 use http::{Method, Response, StatusCode};
+use ranch_connection::options::{LocalArgs, UrlArgs, parse_secret};
 use ranch_http_client::{Attempts, Body, Call, ClientError, Http};
 use ranch_platform::text_file::UTF8_MARK;
 use ranch_proto::api_key::Secret;
+use ranch_terminal::notice;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::mpsc;
 
-use crate::connection::options::{LocalArgs, UrlArgs, parse_secret};
 use crate::error::CliError;
 use crate::output;
 
@@ -212,7 +213,7 @@ impl Message {
         match outcome {
             Ok(answer) => answer,
             Err(error) if id.is_null() => {
-                output::notice(&format!("ranch mcp: {error}"));
+                notice(&format!("ranch mcp: {error}"));
                 None
             }
             Err(error) => Some(refusal(id, &error.to_string())),

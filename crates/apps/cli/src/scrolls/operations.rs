@@ -4,13 +4,14 @@
 use clap::Args;
 use ranch_api::operations::{Operation, OperationKind, OperationState};
 use ranch_api::ranges::RangeReport;
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::api::PhextClient;
 use ranch_platform::plural::counted;
 use ranch_proto::phext::DEFAULT_PHEXT;
+use ranch_terminal::notice;
 
 use super::scroll::phext_client;
 use super::undo::Undo;
-use crate::connection::options::ClientArgs;
 use crate::error::{CliError, CommandError};
 use crate::output;
 
@@ -64,7 +65,7 @@ async fn list(client: &PhextClient) -> Result<(), CliError> {
         output::line(&format!("{id}\t{started}\t{key_id}\t{}", summary(operation)))?;
     }
     if running.operations.is_empty() {
-        output::notice("no operation is running");
+        notice("no operation is running");
     }
     Ok(())
 }

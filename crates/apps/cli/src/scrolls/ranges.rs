@@ -10,16 +10,17 @@ use ranch_api::ranges::{
     ErasedVersions, ErasureReport, KeptReason, KeptScroll, KeptText, LinkChange, LinkReport,
     MissedScroll, RangeReport,
 };
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::api::{PhextClient, RangeRequest};
 use ranch_platform::plural::counted;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::{Coordinate, Pattern};
+use ranch_terminal::notice;
 
 use super::scroll::{check_phext, phext_clause, phext_client};
 use super::undo::Undo;
 use super::windows_paths;
-use crate::connection::options::ClientArgs;
 use crate::error::{CliError, CommandError, USAGE};
 use crate::output;
 
@@ -169,10 +170,10 @@ async fn transfer(
     if update_links {
         if done.skipped > 0 {
             let notes = counted(done.skipped, "note");
-            output::notice(&format!("did not check {notes}: too large, or not UTF-8"));
+            notice(&format!("did not check {notes}: too large, or not UTF-8"));
         }
         if let Some(warning) = done.links.as_ref().and_then(|links| links.warning.as_ref()) {
-            output::notice(warning);
+            notice(warning);
         }
         undo.show(&done);
     }
@@ -193,7 +194,7 @@ pub async fn delete(
     if done.scrolls == 0 {
         // Deleting what is already gone is not an error.
         let absent = RangeError::NoMatch { pattern, place: phext_clause("in", client) };
-        output::notice(&check_phext(client).await.err().unwrap_or(absent.into()).to_string());
+        notice(&check_phext(client).await.err().unwrap_or(absent.into()).to_string());
     }
     print(&done, "deleted", "")?;
     undo.show(&done);
@@ -216,7 +217,7 @@ pub async fn revert(
     print(&done, "reverted", &details)?;
     if done.skipped > 0 {
         let reason = "whose versions have expired, or whose texts are lost";
-        output::notice(&format!("left out {} {reason}", counted(done.skipped, "scroll")));
+        notice(&format!("left out {} {reason}", counted(done.skipped, "scroll")));
     }
     undo.show(&done);
     Ok(done)
@@ -243,7 +244,7 @@ pub async fn erase_history(
     if let Some(erasure) = &done.erasure {
         show_erasure(erasure);
     }
-    output::notice(if recursive == Some(true) {
+    notice(if recursive == Some(true) {
         "current scrolls and backups are not affected; run `ranch delete -r` first to erase a \
          whole folder"
     } else {
@@ -254,7 +255,7 @@ pub async fn erase_history(
 
 fn show_erasure(ErasureReport { erased, kept, complete }: &ErasureReport) {
     for ErasedVersions { p, coordinate, versions } in erased {
-        output::notice(&format!("{}: {versions} erased", place(coordinate, p)));
+        notice(&format!("{}: {versions} erased", place(coordinate, p)));
     }
     for KeptText { p, coordinate, reason } in kept {
         let reason = match reason {
@@ -263,10 +264,10 @@ fn show_erasure(ErasureReport { erased, kept, complete }: &ErasureReport) {
             KeptReason::ReadOnly => "has versions of this scroll, which this key may not erase",
             KeptReason::OtherVersions => "has further versions, which may have the text",
         };
-        output::notice(&format!("not erased: {} {reason}", place(coordinate, p)));
+        notice(&format!("not erased: {} {reason}", place(coordinate, p)));
     }
     if !complete {
-        output::notice(
+        notice(
             "further addresses are affected; erase those above that have the text, and run this \
              again. `ranch list --deleted` shows all deleted scrolls",
         );

@@ -7,16 +7,17 @@ use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use ranch_api::history::VersionOp;
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::api::{
     Contents, PAGE, Page, PhextClient, Precondition, Reply, SMALL_BYTES, Transfers, Upload,
 };
 use ranch_proto::{Coordinate, Pattern, media_type};
+use ranch_terminal::{duration, notice};
 use serde_json::json;
 
 use super::history::revert_command;
 use super::ranges::{self, ReportArgs};
 use super::{listing, windows_paths};
-use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::transfer::{payload, text_folder};
 use crate::{output, time};
@@ -52,7 +53,7 @@ pub struct WriteArgs {
     #[arg(long, value_name = "N")]
     if_revision: Option<u64>,
     /// Delete the scroll after this many seconds, or a period such as `10m` [default: never].
-    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
     /// Store standard input even if it contains a Ranch key or a private key.
     #[arg(long)]
@@ -78,7 +79,7 @@ pub struct AppendArgs {
     new_line: bool,
     /// Delete the scroll after this many seconds, or a period such as `10m`; 0 for never [default:
     /// keep its expiry].
-    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
     /// Store standard input even if it contains a Ranch key or a private key.
     #[arg(long)]
@@ -96,7 +97,7 @@ pub struct TouchArgs {
     #[arg(value_name = "PATH", value_parser = super::address::parse_scroll)]
     at: Coordinate,
     /// Delete the scroll after this many seconds, or a period such as `10m`; 0 for never.
-    #[arg(long, value_name = "DURATION", value_parser = time::seconds(0..=TTL_S_MAX))]
+    #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=TTL_S_MAX))]
     ttl: u64,
     /// Change the expiry only if the scroll has this revision.
     #[arg(long, value_name = "N")]
@@ -202,7 +203,7 @@ pub async fn write(args: WriteArgs) -> Result<(), CliError> {
         client.write_contents(&at, &contents, only_if, expiry.as_slice()).await?
     } else {
         if !asks_to_delete && at.path().is_some() && !media_type::is_text(&text) {
-            output::notice("the input is not a text; --media-type stores it as a file");
+            notice("the input is not a text; --media-type stores it as a file");
         }
         client.write(&at, text, only_if, expiry.as_slice()).await?
     };
@@ -269,7 +270,7 @@ pub async fn delete(args: DeleteArgs) -> Result<(), CliError> {
     // Deleting what is already gone is not an error.
     let absent = no_scroll(&client, at.clone());
     let reason = check_phext(&client).await.err().unwrap_or(absent);
-    output::notice(&format!("nothing was deleted: {reason}"));
+    notice(&format!("nothing was deleted: {reason}"));
     print_response(&at, &response)
 }
 
@@ -282,16 +283,14 @@ async fn is_folder(client: &PhextClient, path: &str) -> Result<bool, CliError> {
 /// Says that a scroll was deleted, and how to undo it.
 async fn report_deletion(client: &PhextClient, at: &Coordinate, reply: &Reply) {
     if reply.is_final {
-        output::notice(&format!(
-            "deleted {at}; this cannot be undone: the history has not kept it"
-        ));
+        notice(&format!("deleted {at}; this cannot be undone: the history has not kept it"));
         return;
     }
     let undo = match undo_of_deletion(client, &at.to_string()).await {
         Some(command) => format!("to undo this, run: {command}"),
         None => "`ranch history` lists the versions that can be restored".to_owned(),
     };
-    output::notice(&format!("deleted {at}; {undo}"));
+    notice(&format!("deleted {at}; {undo}"));
 }
 
 /// The command that brings back a scroll that was just deleted, if the history has kept it.

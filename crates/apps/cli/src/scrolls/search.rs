@@ -6,11 +6,12 @@ use std::io::{self, IsTerminal};
 use clap::{Args, ValueEnum};
 use ranch_api::meaning::Meaning;
 use ranch_api::search::{Hit, SearchPage};
+use ranch_connection::options::{ClientArgs, UrlArgs, parse_secret};
 use ranch_proto::Pattern;
 use ranch_proto::api_key::Secret;
+use ranch_terminal::{notice, text};
 
 use super::scroll::{check_phext, phext_client};
-use crate::connection::options::{ClientArgs, UrlArgs, parse_secret};
 use crate::error::CliError;
 use crate::output;
 use crate::process::platform;
@@ -135,7 +136,7 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
             if found.next.is_none()
                 && let Some(notice) = page.meaning.as_ref().and_then(describe)
             {
-                output::notice(&notice);
+                notice(&notice);
             }
             for hit in &page.results {
                 output::styled_line(&line(hit, is_coloured(), with_similarity))?;
@@ -154,7 +155,7 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
     if found.results.is_empty() {
         check_phext(&client).await?;
         let hint = if args.any || args.regex { "" } else { "; try --any to search for any word" };
-        output::notice(&format!("no scroll matches{hint}"));
+        notice(&format!("no scroll matches{hint}"));
     }
     Ok(())
 }
@@ -163,7 +164,7 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
 fn describe(Meaning { used, pending, rejected, error }: &Meaning) -> Option<String> {
     let missing = pending + rejected.unwrap_or(0);
     let waiting = format!("scrolls that can be found only by their words so far: {missing}");
-    match error.as_deref().map(output::escaped) {
+    match error.as_deref().map(text::escaped) {
         Some(error) if !used => Some(format!("searched only by words: {error}")),
         Some(error) => Some(format!("{waiting}; {error}")),
         None => (*pending > 0).then_some(waiting),
@@ -181,9 +182,9 @@ fn is_coloured() -> bool {
 fn line(hit: &Hit, coloured: bool, with_similarity: bool) -> String {
     let code = |code: &'static str| if coloured { code } else { "" };
     let (place, plain) = (code(PLACE), code(PLAIN));
-    let (phext, coordinate) = (output::escaped(&hit.p), output::escaped(&hit.coordinate));
+    let (phext, coordinate) = (text::escaped(&hit.p), text::escaped(&hit.coordinate));
     let heading = hit.passage.as_ref().and_then(|passage| passage.heading.as_deref());
-    let heading = heading.map_or_default(|text| format!(" > {}", output::escaped(text)));
+    let heading = heading.map_or_default(|text| format!(" > {}", text::escaped(text)));
     let mut line = format!("{place}{phext} {coordinate}{heading}{plain}: ");
     for (index, part) in hit.parts.iter().enumerate() {
         // Line breaks and other control characters would affect the terminal.

@@ -3,8 +3,7 @@
 use ranch_api::operations::{Operation, OperationKind};
 use ranch_api::ranges::RangeReport;
 use ranch_proto::phext::DEFAULT_PHEXT;
-
-use crate::output;
+use ranch_terminal::{notice, text};
 
 /// The scrolls that an operation may have changed.
 pub struct Undo {
@@ -50,7 +49,7 @@ impl Undo {
     /// Prints the commands, or why there are none.
     pub fn show(&self, report: &RangeReport) {
         for line in self.lines(report) {
-            output::notice(&line);
+            notice(&line);
         }
     }
 
@@ -87,10 +86,10 @@ impl Undo {
         let phext = match self.phext.as_str() {
             DEFAULT_PHEXT => String::new(),
             "*" => " --all".to_owned(),
-            phext => format!(" --phext={}", output::quoted(phext)),
+            phext => format!(" --phext={}", text::quoted(phext)),
         };
         let end = if self.pattern.starts_with('-') { " --" } else { "" };
-        let pattern = output::quoted(&self.pattern);
+        let pattern = text::quoted(&self.pattern);
         format!("{purpose}, run: ranch revert -r --at {at} {extent}{phext}{end} {pattern}")
     }
 }

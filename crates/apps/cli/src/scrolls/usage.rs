@@ -2,10 +2,11 @@
 
 use clap::Args;
 use ranch_api::usage::TenantUsage;
+use ranch_connection::options::ClientArgs;
 use ranch_platform::plural::counted;
+use ranch_terminal::text;
 
 use super::scroll::phext_client;
-use crate::connection::options::ClientArgs;
 use crate::error::CliError;
 use crate::output::{self, human_bytes};
 
@@ -19,7 +20,7 @@ pub struct UsageArgs {
 
 pub async fn run(args: UsageArgs) -> Result<(), CliError> {
     let usage = phext_client(args.client)?.usage().await?;
-    output::report(&usage, &output::table(&rows(&usage)))
+    output::report(&usage, &text::table(&rows(&usage)))
 }
 
 fn rows(usage: &TenantUsage) -> Vec<Vec<String>> {

@@ -3,13 +3,13 @@
 use clap::Args;
 use ranch_api::Cursor;
 use ranch_api::changes::{Bookmark, Change, ChangeOp};
+use ranch_connection::options::{ClientArgs, UrlArgs, parse_secret};
 use ranch_http_client::api::PhextClient;
 use ranch_http_client::{HEARTBEAT_INTERVAL, Reconnects};
 use ranch_proto::Pattern;
 use ranch_proto::api_key::Secret;
 
 use super::scroll::phext_client;
-use crate::connection::options::{ClientArgs, UrlArgs, parse_secret};
 use crate::error::CliError;
 use crate::output;
 

@@ -14,11 +14,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use indicatif::ProgressBar;
+use ranch_connection::options::{ClientArgs, local_path};
 use ranch_http_client::api::{Action, Entry, Metadata, Op, PhextClient, Transfers};
 use ranch_platform::plural::{counted, counted_as};
 use ranch_platform::text_file::UTF8_MARK;
 use ranch_proto::phext::{DEFAULT_PHEXT, DELIMITERS, delimiters_between};
 use ranch_proto::{Coordinate, Pattern};
+use ranch_terminal::notice;
 use serde_json::json;
 use tempfile::TempPath;
 use tokio::sync::mpsc;
@@ -29,7 +31,6 @@ use super::import::has_chain_byte;
 use super::payload::{IN_MEMORY_BYTES_MAX, Payload};
 use super::text_folder::Scope;
 use super::{export_record, file_name, jsonl, parallel};
-use crate::connection::options::{ClientArgs, local_path};
 use crate::error::{CliError, CommandError};
 use crate::scrolls::scroll::{check_phext, phext_clause};
 use crate::{output, time};
@@ -210,16 +211,16 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
     }
     let Summary { count, beside, left_out, .. } = summary;
     if needs_format_flag && !jsonl::is_phext(&args.file) {
-        output::notice("the file's name does not end in .phext: import it with --format phext");
+        notice("the file's name does not end in .phext: import it with --format phext");
     }
     if let Some((others, beside)) = beside {
-        output::notice(&format!(
+        notice(&format!(
             "{} has {} that phext text cannot hold; keep both files together",
             beside.display(),
             counted(others, "scroll")
         ));
         if others == count {
-            output::notice("for a folder of files, end the name with /; for one file, with .jsonl");
+            notice("for a folder of files, end the name with /; for one file, with .jsonl");
         }
     }
     match (left_out, args.format) {
@@ -227,7 +228,7 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
         (count, None) => Err(ExportError::LeftOut { count, of_phext }.into()),
         (count, Some(_)) => {
             let left_out = counted(count, "scroll");
-            output::notice(&format!("left out {left_out} that phext text cannot hold"));
+            notice(&format!("left out {left_out} that phext text cannot hold"));
             Ok(())
         }
     }
@@ -427,7 +428,7 @@ impl Export {
             // The file is left from the previous export. Importing it would bring back scrolls that
             // have been deleted.
             fs::remove_file(&beside).map_err(CliError::file("remove", &beside))?;
-            output::notice(&format!("removed {} of the earlier export", beside.display()));
+            notice(&format!("removed {} of the earlier export", beside.display()));
         }
         let beside = has_others.then_some((self.other_count, beside));
         Ok(Summary { count: self.count, bytes, beside, left_out: 0 })

@@ -26,16 +26,18 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
+use ranch_connection::contexts;
+use ranch_connection::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
 use ranch_http_client::api::TransferError;
 use ranch_http_client::{Call, ClientError, Http};
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::phext::PhextReadError;
 use ranch_proto::{Coordinate, media_type};
+use ranch_terminal::{notice, text};
 use serde_json::json;
 
 use super::payload::Payload;
-use crate::connection::options::{AdminArgs, AdminKeyArg, ClientArgs, LocalArgs};
-use crate::connection::{contexts, secrets};
+use crate::account::secrets;
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::scrolls::windows_paths;
@@ -289,7 +291,7 @@ pub async fn run(args: ImportArgs) -> Result<(), CliError> {
     };
     targets::rename(&mut installation.tenants, &args.into)?;
     for remark in &installation.remarks {
-        output::notice(&output::escaped(remark));
+        notice(&text::escaped(remark));
     }
     store(args, installation).await
 }
@@ -337,7 +339,7 @@ async fn store(args: ImportArgs, mut installation: Installation) -> Result<(), C
     match migrated {
         // The files can be checked without a ranch, if the import would only add scrolls.
         Err(error) if policy.dry_run && !policy.overwrites() && !is_refused => {
-            output::notice(&format!("the files were not compared with the ranch: {error}"));
+            notice(&format!("the files were not compared with the ranch: {error}"));
         }
         migrated => migrated?,
     }

@@ -17,14 +17,14 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use clap::Args;
+use ranch_connection::options::{ClientArgs, local_path};
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
 use ranch_sync::{Asked, Deletions, Disk, FolderKind, Side, State, SyncError, names, own_data};
+use ranch_terminal::text;
 
-use crate::connection::options::{ClientArgs, local_path};
 use crate::error::{CliError, CommandError, FAILURE, NO_RESTART};
-use crate::output;
 use crate::prompt::confirm;
 use crate::scrolls::windows_paths;
 use printer::Printer;
@@ -321,5 +321,5 @@ fn question_about(error: &SyncError) -> Option<String> {
         ),
         _ => return None,
     };
-    Some(output::escaped(&question).into_owned())
+    Some(text::escaped(&question).into_owned())
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use ranch_api::logins::{ListedMachine, RouterList};
 
-use crate::connection::address::{Address, Addresses};
+use crate::address::{Address, Addresses};
 
 /// A login's new addresses, and those among them that the cluster lists. `None` if they stay as
 /// they are. `before` is what the cluster has listed last time, and `from` has sent `list`.

@@ -381,6 +381,11 @@ pub struct LastBackup {
 }
 
 impl Cluster {
+    /// The node with this name.
+    pub fn node(&self, name: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.name == name)
+    }
+
     /// Records a failure of a check.
     pub fn report(&mut self, check: Check, message: String) {
         self.report_about(check, "", message);

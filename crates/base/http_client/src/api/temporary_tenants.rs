@@ -1,12 +1,12 @@
 //! Tenants that exist only for one benchmark or drill. They are purged at its end, even after an
 //! interrupt or an error.
 
-use ranch_http_client::api::{self, NewTenant};
-use ranch_http_client::{ClientError, Http};
+use std::pin::pin;
+
 use ranch_proto::api_key::Secret;
 
-use crate::error::CommandError;
-use crate::process::shutdown::StopSignals;
+use super::{NewTenant, admin};
+use crate::{ClientError, Http};
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -17,8 +17,6 @@ pub struct TenantsLeft {
     ids: String,
     reason: String,
 }
-
-impl CommandError for TenantsLeft {}
 
 /// Temporary tenants. [`TemporaryTenants::purge`] must be called in the end, whatever happens.
 pub struct TemporaryTenants {
@@ -50,20 +48,21 @@ impl TemporaryTenants {
         let tenant = NewTenant { tenant_id, ..NewTenant::default() };
         // An error does not always mean that the tenant was not added.
         self.ids.push(tenant.tenant_id.clone());
-        let added = api::admin::add_tenant(&self.http, &tenant).await?;
+        let added = admin::add_tenant(&self.http, &tenant).await?;
         let key: String = self.http.parse_json("adding a tenant", added["api_key"].clone())?;
         Ok((tenant.tenant_id, Secret::new(key)))
     }
 
-    /// Deletes all tenants that were created.
+    /// Deletes all tenants that were created, unless `interrupt` ends first.
     ///
     /// # Errors
     /// When some could not be deleted. The error names them.
-    pub async fn purge(mut self, stop: &mut StopSignals) -> Result<(), TenantsLeft> {
+    pub async fn purge(mut self, interrupt: impl Future<Output = ()>) -> Result<(), TenantsLeft> {
+        let mut interrupt = pin!(interrupt);
         while let Some(id) = self.ids.last() {
             let purged = tokio::select! {
                 purged = purge(&self.http, id) => purged.map_err(|error| error.to_string()),
-                () = stop.next() => Err("interrupted again".to_owned()),
+                () = &mut interrupt => Err("interrupted again".to_owned()),
             };
             if let Err(reason) = purged {
                 return Err(TenantsLeft { ids: self.ids.join(" "), reason });
@@ -82,7 +81,7 @@ fn is_temporary(id: &str, purpose: &str) -> bool {
 }
 
 async fn purge(http: &Http, id: &str) -> Result<(), ClientError> {
-    match http.ask_bytes(&api::admin::purge_call(id)).await {
+    match http.ask_bytes(&admin::purge_call(id)).await {
         // It was never added, or an earlier attempt has deleted it.
         Err(error) if error.is_not_found() => Ok(()),
         answer => answer.map(drop),

@@ -7,15 +7,14 @@ use std::path::Path;
 
 use ranch_config::members::Members;
 use ranch_config::{Config, host_and_port};
+use ranch_connection::access::Role;
+use ranch_connection::address::{Address, Addresses};
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::AdminArgs;
+use ranch_connection::pinned::PINNED_MARK;
 use ranch_http_client::Trust;
 use ranch_net::tls::{CA_STEM, CertFiles, Certificate, certificates};
-
-use super::PINNED_MARK;
-use crate::connection::access::Role;
-use crate::connection::address::{Address, Addresses};
-use crate::connection::local::LocalConfig;
-use crate::connection::options::AdminArgs;
-use crate::output;
+use ranch_terminal::{notice, text};
 
 /// Prints the command on standard error.
 pub fn print(admin: &AdminArgs, role: Role) {
@@ -25,7 +24,7 @@ pub fn print(admin: &AdminArgs, role: Role) {
     let is_own_router = url.others.is_empty() && url.first.is(&local.router_url());
     let is_public = local.config.oauth.url.is_some() && role == Role::Tenant;
     if let Some(command) = pinned(admin).filter(|_| !(is_own_router && is_public)) {
-        return output::notice(&format!("its owner logs in with the key:\n  {command}"));
+        return notice(&format!("its owner logs in with the key:\n  {command}"));
     }
     let (url, needs_ca) = match &local.config.oauth.url {
         // The proxy at the public address rejects admin keys.
@@ -33,9 +32,9 @@ pub fn print(admin: &AdminArgs, role: Role) {
         _ if is_own_router => own_router(&local, &url.first),
         _ => (url.to_string(), !matches!(access.router.trust(), Trust::System)),
     };
-    let url = output::quoted_if_needed(&url);
+    let url = text::quoted_if_needed(&url);
     let (note, ca) = if needs_ca { (" and a copy of ca.crt", " --ca ca.crt") } else { ("", "") };
-    output::notice(&format!("its owner logs in with the key{note}:\n  ranch login {url}{ca}"));
+    notice(&format!("its owner logs in with the key{note}:\n  ranch login {url}{ca}"));
 }
 
 /// The command with `--ca-id` for an administrator's cluster, if it has one.
@@ -68,7 +67,7 @@ pub fn for_all_routers(config: &Config) -> Option<String> {
 
 fn with_ca_id(urls: &str, pem: &[u8]) -> Option<String> {
     let id = certificates(Path::new(CA_STEM), pem).ok()?.first()?.id;
-    Some(format!("ranch login {} --ca-id {id}", output::quoted_if_needed(urls)))
+    Some(format!("ranch login {} --ca-id {id}", text::quoted_if_needed(urls)))
 }
 
 /// The address at which others reach this machine's router, and whether they need the ranch's CA.

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
-use crate::output;
+use ranch_terminal::notice;
 
 /// Maximum bytes of a line. Keys are much shorter.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -19,7 +19,7 @@ pub async fn confirm(question: &str) -> bool {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return false;
     }
-    output::notice(&format!("{question} [y/N]"));
+    notice(&format!("{question} [y/N]"));
     // Another thread waits for the answer, so that a signal still ends the command.
     let line = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await;
     let Ok(Some(Ok(answer))) = line else { return false };
@@ -32,7 +32,7 @@ pub async fn hidden_line(question: &str) -> io::Result<Vec<u8>> {
     use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
     // Ctrl-C must not end the process before the terminal shows input again.
-    let mut signals = crate::process::shutdown::StopSignals::new()?;
+    let mut signals = ranch_terminal::signals::StopSignals::new()?;
     let visible = tcgetattr(io::stdin())?;
     let mut hidden = visible.clone();
     hidden.local_modes.remove(LocalModes::ECHO);

@@ -4,17 +4,17 @@
 //! cluster proves that it already has the key, or if the user names the context.
 
 use ranch_api::logins::{self, KeyProof};
+use ranch_connection::access;
+use ranch_connection::address::Addresses;
+use ranch_connection::contexts::{Context, Contexts};
+use ranch_connection::pinned::ca_id;
 use ranch_http_client::{Call, ClientError, Http, api};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::notice;
 
 use super::{CHECK_TIMEOUT, catch_up, explain, is_rejection, store, trust};
-use crate::connection::access;
-use crate::connection::address::Addresses;
-use crate::connection::contexts::{Context, Contexts};
-use crate::connection::pinned::ca_id;
-use crate::connection::whoami::tenant_of_key;
+use crate::account::whoami::tenant_of_key;
 use crate::error::CliError;
-use crate::output;
 
 /// A login command with `--ca-id`.
 pub struct Command<'a> {
@@ -38,7 +38,7 @@ impl Command<'_> {
             match Box::pin(self.moved(name, old, key.is_some())).await {
                 Ok(new) => moved.extend(new.map(|new| (name, new))),
                 Err(error) if is_rejection(error.last()) => {
-                    output::notice(&format!("this ranch rejects the key of the context {name}"));
+                    notice(&format!("this ranch rejects the key of the context {name}"));
                 }
                 Err(error) => return Err(explain(error)),
             }
@@ -58,7 +58,7 @@ impl Command<'_> {
         .await?;
         store::report(current, context, "replaced")?;
         for (name, _) in &moved[1..] {
-            output::notice(&format!("also updated the context {name}"));
+            notice(&format!("also updated the context {name}"));
         }
         access::warn_if_overridden(current, context.is_admin);
         Ok(true)
@@ -87,7 +87,7 @@ impl Command<'_> {
             let serving = Call::get("/health/serving", "checking the stored addresses");
             if keyless(&old.urls.to_string(), old)?.ask_bytes(&serving).await.is_ok() {
                 let urls = &old.urls;
-                output::notice(&format!("the context {name} stays, because {urls} is serving"));
+                notice(&format!("the context {name} stays, because {urls} is serving"));
                 return Ok(None);
             }
         }

@@ -3,13 +3,14 @@
 //! A context may hold the only copy of a key. So a different key is overwritten only after its own
 //! ranch has rejected it, and never because that ranch cannot be reached.
 
+use ranch_connection::address::Address;
+use ranch_connection::contexts::{Context, Contexts};
+use ranch_connection::{access, contexts};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::notice;
 use serde_json::json;
 
 use super::{identify, is_rejection};
-use crate::connection::access;
-use crate::connection::address::Address;
-use crate::connection::contexts::{self, Context, Contexts};
 use crate::error::CliError;
 use crate::output;
 
@@ -22,13 +23,13 @@ pub async fn store(chosen_name: Option<String>, context: Context) -> Result<(), 
         _ => None,
     };
     let stored = context.clone();
-    let mut notice = None;
+    let mut about_old_key = None;
     let replaced = Contexts::change(|contexts| {
         // Another login may have changed the file since the check.
         let old_key = contexts.by_name.get(&name).map(Context::key);
         let must_keep = old_key.is_some_and(|key| key != context.key() && Some(key) != rejected);
         if must_keep && !is_chosen {
-            notice = Some(format!(
+            about_old_key = Some(format!(
                 "the context {name} keeps its different key, which its synced folders still use: \
                  `ranch context use {name}` switches back to it"
             ));
@@ -38,15 +39,15 @@ pub async fn store(chosen_name: Option<String>, context: Context) -> Result<(), 
         let Some(old) = contexts.by_name.insert(name.clone(), context) else { return Ok(false) };
         if must_keep && is_chosen {
             let kept = free_name(contexts, &format!("{name}-old"), &old);
-            notice = Some(format!("the previous key is kept in the context {kept}"));
+            about_old_key = Some(format!("the previous key is kept in the context {kept}"));
             contexts.by_name.insert(kept, old);
         }
         Ok(true)
     })
     .await?;
     report(&name, &stored, if replaced { "replaced" } else { "stored" })?;
-    if let Some(notice) = notice {
-        output::notice(&notice);
+    if let Some(message) = about_old_key {
+        notice(&message);
     }
     access::warn_if_overridden(&name, stored.is_admin);
     Ok(())

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use ranch_backup::{BackupError, Console, EncryptionKey, Location, RepositoryOptions, S3Location};
+use ranch_connection::options::{DeadlineArgs, is_url};
+use ranch_terminal::notice;
 
-use crate::connection::options::{DeadlineArgs, is_url};
 use crate::output;
 use crate::transfer::file_name;
 
-pub const CONSOLE: Console =
-    Console { print_notice: output::notice, create_bar: output::progress_bytes };
+pub const CONSOLE: Console = Console { print_notice: notice, create_bar: output::progress_bytes };
 
 #[derive(Debug, Args)]
 pub struct RepositoryArgs {

@@ -5,14 +5,15 @@ use ranch_backup::{
     Abandoned, Api, BackupChoice, BackupError, DamagedTenant, InPlaceOptions, InPlaceSummary,
     Location, RestoreOptions, RestoreSummary, TenantSelection, parse_rate,
 };
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::api::admin::add_key;
 use ranch_platform::plural::{counted, counted_as};
+use ranch_terminal::notice;
 use serde_json::json;
 
 use super::repository::{CONSOLE, RepositoryArgs, location};
+use crate::account::login::invitation;
 use crate::admin::tenant::parse_tenant_id;
-use crate::connection::login::invitation;
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
 use crate::output;
 
@@ -130,12 +131,10 @@ pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
         counted(done.scrolls, "scroll"),
         done.backup
     ))?;
-    output::notice("unrevoked keys work as before; the admin key of this ranch has not changed");
-    output::notice(REVOCATIONS);
+    notice("unrevoked keys work as before; the admin key of this ranch has not changed");
+    notice(REVOCATIONS);
     if let Some(command) = invitation::pinned(&args.admin) {
-        output::notice(&format!(
-            "run this on each laptop, where Enter keeps the key:\n  {command}"
-        ));
+        notice(&format!("run this on each laptop, where Enter keeps the key:\n  {command}"));
     }
     report_damaged(&done)
 }
@@ -162,20 +161,20 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
         counted(*unchanged, "scroll")
     ))?;
     if done.skipped_expiring > 0 {
-        output::notice(&format!(
+        notice(&format!(
             "skipped {} with a time to live, because such scrolls may be locks; \
              --include-expiring restores them too",
             counted(done.skipped_expiring, "scroll")
         ));
     }
     if done.skipped_newer > 0 {
-        output::notice(&format!(
+        notice(&format!(
             "kept {} written after the backup",
             counted_as(done.skipped_newer, "scroll that was", "scrolls that were")
         ));
     }
     if let Some(first) = done.conflicts.first() {
-        output::notice(&format!(
+        notice(&format!(
             "{} texts that only the backup has, such as {:?} in phext {:?}; --json \
              lists all. To read these texts, restore a copy with --as NEW instead of --in-place. \
              Then run `ranch tenant accept-loss {tenant}`",
@@ -185,12 +184,12 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
         ));
     }
     if done.cleared_loss {
-        output::notice(&format!("tenant {tenant} no longer has the mark of a loss"));
+        notice(&format!("tenant {tenant} no longer has the mark of a loss"));
     }
     if !done.can_undo && changes > 0 {
-        output::notice("this cannot be undone, because the history has dropped earlier versions");
+        notice("this cannot be undone, because the history has dropped earlier versions");
     } else if changes > 0 && !done.dry_run {
-        output::notice(&format!(
+        notice(&format!(
             "to undo this, run with a key of the tenant: ranch revert -r --all --at {undo_at}"
         ));
     }
@@ -200,7 +199,7 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
 /// Reports what the backup has, but the restore has left out on purpose.
 fn report_omitted(done: &RestoreSummary) {
     if !done.closed_tenants.is_empty() {
-        output::notice(&format!(
+        notice(&format!(
             "kept disabled, because they were disabled or purged after the backup: {}. To enable \
              one, run `ranch tenant restore ID`",
             done.closed_tenants.join(", ")
@@ -208,19 +207,17 @@ fn report_omitted(done: &RestoreSummary) {
     }
     for (tenant, keys) in &done.closed_keys {
         let keys = keys.join(", ");
-        output::notice(&format!(
-            "keys of {tenant} that ended after the backup stay invalid: {keys}"
-        ));
+        notice(&format!("keys of {tenant} that ended after the backup stay invalid: {keys}"));
     }
     if done.expired > 0 {
-        output::notice(&format!(
+        notice(&format!(
             "left out {} expired since the backup; to read such scrolls, restore a copy of their \
              tenant with --tenant ID --as NEW",
             counted_as(done.expired, "scroll that has", "scrolls that have")
         ));
     }
     if !done.from_before_loss.is_empty() {
-        output::notice(&format!(
+        notice(&format!(
             "to add what was written after the last complete copy, run `ranch restore DIR --backup \
              {} --tenant ID --in-place` for: {}",
             done.backup,
@@ -235,9 +232,9 @@ fn report_damaged(done: &RestoreSummary) -> Result<(), CliError> {
         return Ok(());
     }
     for DamagedTenant { tenant, fault, whole_in } in &done.damaged {
-        output::notice(fault);
+        notice(fault);
         if let Some(backup) = whole_in {
-            output::notice(&format!(
+            notice(&format!(
                 "tenant {tenant} is intact in backup {backup}: restore it with --backup {backup} \
                  --tenant {tenant}"
             ));
@@ -260,9 +257,9 @@ fn report_tenant(one: &TenantSelection, done: &RestoreSummary) -> Result<(), Cli
     } else {
         format!("it has no usable key: create one with `ranch tenant key add {name}`")
     };
-    output::notice(&format!("restored tenant {name} with {scrolls} from {backup}; {keys}"));
+    notice(&format!("restored tenant {name} with {scrolls} from {backup}; {keys}"));
     if done.keys > 0 {
-        output::notice(REVOCATIONS);
+        notice(REVOCATIONS);
     }
     Ok(())
 }

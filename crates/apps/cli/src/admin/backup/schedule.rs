@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
 use ranch_backup::{BackupError, BackupOptions, Location, Retention, RunResult, Runner};
+use ranch_terminal::notice;
 use serde_json::json;
 
 use super::{BackupArgs, conclude, report_backup};
@@ -53,16 +54,16 @@ pub async fn set(
             return Err(ClosedParent { parent }.into());
         }
         if let Some(parent) = protected_parent(dir) {
-            output::notice(&format!(
+            notice(&format!(
                 "Ranch's systemd units cannot write below {parent}; if you use them, run `ranch \
                  backup --forget {name}`, and choose a directory such as /mnt/backups"
             ));
         }
         if !platform::hand_over(dir, &data_dir) {
-            output::notice(&format!("make sure that the services' user can write to {name}"));
+            notice(&format!("make sure that the services' user can write to {name}"));
         }
         if platform::share_a_disk(dir, &data_dir) || platform::share_a_disk(dir, Path::new("/")) {
-            output::notice(&format!("{name} is on this machine's own disk, and is lost with it"));
+            notice(&format!("{name} is on this machine's own disk, and is lost with it"));
         }
         output::advice(&format!(
             "only machines that have {name} take part, so mount it on several of them"
@@ -90,13 +91,13 @@ pub async fn run_due(args: &BackupArgs) -> Result<(), CliError> {
     let ended = |repository: &str, run: Result<RunResult, BackupError>| {
         let backup = run.as_ref().ok().map(|run| run.taken.name.clone());
         let concluded = run.and_then(|run| {
-            output::notice(&format!("stored {} in {repository}", run.taken.name));
+            notice(&format!("stored {} in {repository}", run.taken.name));
             report_backup(&run.taken);
             conclude(run)
         });
         let failure = concluded.err().map(|error| error.to_string());
         if let Some(failure) = &failure {
-            output::notice(&format!("ranch: {repository}: {failure}"));
+            notice(&format!("ranch: {repository}: {failure}"));
         }
         let result = json!({"repository": repository, "backup": backup, "failure": failure});
         results.borrow_mut().push(result);

@@ -5,16 +5,17 @@ use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use ranch_api::admin::{SecretChange, TokenRequest, TokenResponse};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::api::admin;
 use ranch_http_client::{Call, Http};
 use ranch_platform::plural::counted;
 use ranch_proto::join_secret::{self, JoinKey};
 use ranch_proto::join_token;
+use ranch_terminal::{duration, text};
 use serde_json::{Value, json};
 
-use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
-use crate::{output, time};
+use crate::output;
 
 /// Arguments of `ranch node token`.
 #[derive(Debug, Args)]
@@ -25,7 +26,7 @@ pub struct TokenArgs {
     #[arg(long, default_value_t = 1)]
     uses: u32,
     /// Token lifetime in seconds.
-    #[arg(long, default_value_t = 3600, value_parser = time::seconds(0..=u64::MAX))]
+    #[arg(long, default_value_t = 3600, value_parser = duration::seconds(0..=u64::MAX))]
     lifetime_s: u64,
     /// Revoke all tokens instead of creating one.
     #[arg(long, conflicts_with_all = ["uses", "lifetime_s"])]
@@ -100,7 +101,7 @@ pub async fn create(
 /// The command for a new machine. A variable does not appear in the process list.
 pub fn join_command(made: &TokenResponse, token: &str) -> String {
     let arguments = if has_machine_keys(made) {
-        output::quoted_if_needed(&made.nodes.join(","))
+        text::quoted_if_needed(&made.nodes.join(","))
     } else {
         let at = made.nodes.first().map_or("HOST:PORT", String::as_str);
         format!("{at} --addr ITS-HOST:PORT --data-dir DIR")

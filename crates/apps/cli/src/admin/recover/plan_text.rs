@@ -2,8 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat};
 use ranch_api::admin::{RecoverResponse, RestartedGroup};
-
-use crate::output;
+use ranch_terminal::text;
 
 pub(super) fn render(plan: &RecoverResponse) -> String {
     let mut paragraphs = Vec::new();
@@ -75,7 +74,7 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
 
 fn table(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let heading = heading.iter().copied().map(str::to_owned).collect();
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    text::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
 fn tenants(shard: &RestartedGroup) -> String {

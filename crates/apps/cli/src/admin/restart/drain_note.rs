@@ -6,10 +6,9 @@
 use std::fs;
 use std::path::PathBuf;
 
+use ranch_api::admin::Node;
+use ranch_connection::contexts;
 use ranch_platform::atomic_file;
-
-use super::status::Node;
-use crate::connection::contexts;
 
 fn path(id: u32) -> Option<PathBuf> {
     Some(contexts::directory()?.join(format!("restarting-node-{id}")))

@@ -5,12 +5,12 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ranch_connection::options::{AdminArgs, local_path};
 use ranch_http_client::{Attempts, Call, Http};
 use ranch_platform::plural::counted;
 use serde_json::json;
 
 use super::parse_tenant_id;
-use crate::connection::options::{AdminArgs, local_path};
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::transfer::download::Destination;

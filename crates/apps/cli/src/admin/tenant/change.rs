@@ -7,13 +7,13 @@ use clap::builder::BoolishValueParser;
 use http::Method;
 use ranch_api::admin::ProfileName;
 use ranch_api::keys::ScopeRule;
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
 use ranch_http_client::api::admin;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::{Profile, parse_retention, parse_tenant_id, print, scope};
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
 
 /// The field of a tenant with the rules that exclude scrolls from the model.

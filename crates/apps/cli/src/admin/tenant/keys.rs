@@ -5,16 +5,17 @@ use std::collections::BTreeSet;
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use ranch_api::keys::{EndedKey, ScopeRule};
+use ranch_connection::access;
+use ranch_connection::options::{AdminArgs, parse_secret};
 use ranch_http_client::Call;
 use ranch_http_client::api::{PhextClient, admin};
 use ranch_proto::api_key::Secret;
+use ranch_terminal::{notice, text};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::{TenantArgs, cell, parse_tenant_id, print, rows, scope};
-use crate::connection::access;
-use crate::connection::login::invitation;
-use crate::connection::options::{AdminArgs, parse_secret};
+use crate::account::login::invitation;
 use crate::error::CliError;
 use crate::scrolls::scroll::check_phext;
 use crate::{output, time};
@@ -155,7 +156,7 @@ async fn warn_of_missing_phexts(
         let (http, tenant) = (admin.http()?.0, Some(tenant.to_owned()));
         let checked = check_phext(&PhextClient { http, phext: Some(phext), tenant }).await;
         if let Err(missing @ CliError::NoPhext { .. }) = checked {
-            output::notice(&format!("warning: a rule of the scope selects nothing yet: {missing}"));
+            notice(&format!("warning: a rule of the scope selects nothing yet: {missing}"));
         }
     }
     Ok(())
@@ -189,7 +190,7 @@ pub fn key_table(answer: &Value) -> String {
             row.extend(cells);
         }
     }
-    output::table(&table)
+    text::table(&table)
 }
 
 async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
@@ -207,7 +208,7 @@ async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
     for key in keys(&after) {
         if key["parent"].is_string() && key["expires_at"] == end && key["status"] == "active" {
             let (name, label) = (cell(key.get("key_id")), cell(key.get("label")));
-            output::notice(&format!(
+            notice(&format!(
                 "warning: the child key {name} ({label}) still expires at {end}, like the revoked \
                  key; its holder needs a new key by then"
             ));

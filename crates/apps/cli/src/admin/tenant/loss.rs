@@ -3,13 +3,13 @@
 use chrono::{DateTime, SecondsFormat};
 use clap::Args;
 use ranch_api::admin::Loss;
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
 use ranch_http_client::api::admin;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{cell, parse_tenant_id};
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
 use crate::output;
 

@@ -2,11 +2,12 @@
 
 use clap::Args;
 use ranch_api::admin::TenantMoveResponse;
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::{Call, Http};
+use ranch_terminal::notice;
 
 use super::parse_tenant_id;
 use crate::admin::cluster::POLL_INTERVAL;
-use crate::connection::options::AdminArgs;
 use crate::error::{CliError, CommandError};
 use crate::output;
 
@@ -78,7 +79,7 @@ async fn wait(
         bar.set_length(moving.total_bytes);
         bar.set_position(moving.copied_bytes);
         if let Some(error) = moving.error.as_ref().filter(|_| moving.error != reported) {
-            output::notice(&format!("the move starts again: {error}"));
+            notice(&format!("the move starts again: {error}"));
             reported = Some(error.clone());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_api::admin::{LoadResponse, TenantRates};
+use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
 use ranch_platform::plural::counted_as;
+use ranch_terminal::{duration, notice, text};
 
-use crate::connection::options::AdminArgs;
 use crate::error::CliError;
-use crate::{output, time};
+use crate::output;
 
 /// Arguments of `ranch tenant top`.
 #[derive(Debug, Args)]
@@ -18,7 +19,7 @@ use crate::{output, time};
   ranch tenant top --seconds 10 --json | jq -r '.tenants[0].tenant_id'")]
 pub struct TopArgs {
     /// Measurement duration, from 1 to 30.
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = time::seconds(1..=30))]
+    #[arg(long, value_name = "N", default_value_t = 2, value_parser = duration::seconds(1..=30))]
     seconds: u64,
     /// Maximum number of tenants to show.
     #[arg(long, value_name = "N", default_value_t = 20)]
@@ -38,10 +39,10 @@ pub async fn run(args: TopArgs) -> Result<(), CliError> {
     output::report(&load, &table(&load.tenants))?;
     if active > args.limit {
         let tenants = counted_as(active, "tenant was", "tenants were");
-        output::notice(&format!("{tenants} active; raise --limit to see all"));
+        notice(&format!("{tenants} active; raise --limit to see all"));
     }
     for node in load.nodes_missing {
-        output::notice(&format!("node {node} is not included: it does not respond"));
+        notice(&format!("node {node} is not included: it does not respond"));
     }
     Ok(())
 }
@@ -59,7 +60,7 @@ fn table(tenants: &[TenantRates]) -> String {
             format!("{:.1}", tenant.rejections_per_s),
         ]
     }));
-    output::table(&rows)
+    text::table(&rows)
 }
 
 #[cfg(test)]

@@ -5,11 +5,10 @@ use std::io;
 use std::process::Command;
 use std::time::Duration;
 
+use ranch_terminal::signals::StopSignals;
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
 use win32job::{ExtendedLimitInfo, Job};
-
-use crate::process::shutdown::StopSignals;
 
 /// Time between two checks of the processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,11 +3,11 @@
 
 use http::header::CONTENT_TYPE;
 use ranch_http_client::{ClientError, HEARTBEAT_INTERVAL, Http, Reconnects};
+use ranch_terminal::notice;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{EVENTS, Message, WHAT, read_answer, refusal};
-use crate::output;
 
 /// JSON-RPC's code for invalid parameters.
 const INVALID_PARAMS: i32 = -32602;
@@ -64,7 +64,7 @@ impl Subscription {
         if self.has_begun && self.subscribe.is_some() {
             // The agent's request already has its response, so the refusal can only be printed.
             let reason = &refused["error"]["message"];
-            return output::notice(&format!("ranch mcp: a subscription ended: {reason}"));
+            return notice(&format!("ranch mcp: a subscription ended: {reason}"));
         }
         send(&lines, refused).await;
     }

@@ -5,11 +5,12 @@ use ranch_api::operations::OperationState;
 use ranch_api::ranges::RangeReport;
 use ranch_http_client::api::{PhextClient, RangeCall, RangeRequest};
 use ranch_http_client::{ClientError, Effect};
+use ranch_terminal::notice;
+use ranch_terminal::signals::StopSignals;
 
 use super::earlier_run::{self, Subject};
 use crate::error::{CliError, CommandError, FAILURE};
 use crate::output;
-use crate::process::shutdown::StopSignals;
 use crate::scrolls::operations;
 use crate::scrolls::undo::Undo;
 
@@ -88,7 +89,7 @@ impl Follower<'_> {
             let report = tokio::select! {
                 report = &mut response => report,
                 () = signals.next() => {
-                    output::notice("cancelling after this step; Ctrl-C again leaves at once");
+                    notice("cancelling after this step; Ctrl-C again leaves at once");
                     return tokio::select! {
                         end = self.cancel(response) => end,
                         () = signals.next() => Err(FollowError::Left.into()),
@@ -116,7 +117,7 @@ impl Follower<'_> {
     async fn explain_wait(&mut self) {
         let Some(subject) = self.subject.take() else { return };
         self.earlier_run = subject.find_running(self.client).await;
-        output::notice(&match &self.earlier_run {
+        notice(&match &self.earlier_run {
             Some(id) => format!("waiting for an earlier run of this command, the operation {id}"),
             None => "waiting for another operation on these scrolls; `ranch operations` lists the \
                      running ones"
@@ -128,10 +129,10 @@ impl Follower<'_> {
     async fn include_earlier_run(&mut self) {
         let Some(id) = self.earlier_run.take() else { return };
         if let Some(ended) = earlier_run::ended(self.client, &id).await {
-            output::notice(&format!("the earlier run has ended: {}", operations::summary(&ended)));
+            notice(&format!("the earlier run has ended: {}", operations::summary(&ended)));
             self.undo.include(ended.report);
         } else {
-            output::notice(&format!(
+            notice(&format!(
                 "the result of the earlier run is unknown, so no undo below covers it; see `ranch \
                  operations --wait {id}`"
             ));

@@ -3,12 +3,13 @@
 use std::io::{self, Read as _, Seek as _, Write as _};
 
 use bytes::Bytes;
+use ranch_connection::options::{ClientArgs, LocalArgs};
 use ranch_http_client::api::{Source, Transfers};
 use ranch_proto::Coordinate;
 
 use super::phext_client;
-use crate::connection::options::{ClientArgs, LocalArgs};
-use crate::connection::secrets::{self, SecretError};
+use crate::account::secrets;
+use crate::account::secrets::SecretError;
 use crate::error::CliError;
 use crate::process::platform;
 use crate::transfer::payload::{IN_MEMORY_BYTES_MAX, temporary_file_error};

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ranch_connection::options::{ClientArgs, local_path};
 use ranch_http_client::api::{Contents, Metadata, PhextClient, Reader, SMALL_BYTES, Transfers};
 use ranch_platform::atomic_file;
 use ranch_proto::Coordinate;
@@ -11,7 +12,6 @@ use ranch_proto::phext::SCROLL_BYTES_MAX;
 use serde_json::json;
 
 use super::{no_scroll, phext_client};
-use crate::connection::options::{ClientArgs, local_path};
 use crate::error::CliError;
 use crate::transfer::download::{self, Destination, ResumableDownload};
 use crate::{output, time};

@@ -8,12 +8,12 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Seek as _};
 use std::path::Path;
 
+use ranch_connection::ownership;
 use ranch_http_client::api::{Download, Metadata, Source, Transfers};
 use ranch_proto::{backup, hex};
 use tempfile::{NamedTempFile, TempPath};
 
 use crate::error::CliError;
-use crate::process::platform;
 use crate::transfer::payload::{Payload, transfer_error};
 
 const PREFIX: &str = ".ranch-";
@@ -90,7 +90,7 @@ fn under_random_name<T>(
 
 /// Opens the hidden file. Its name is predictable, so a link or another user's file is refused.
 fn open(path: &Path) -> io::Result<File> {
-    let exists = platform::is_own(path) && path.symlink_metadata()?.is_file();
+    let exists = ownership::is_own(path) && path.symlink_metadata()?.is_file();
     let mut options = File::options();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, ranch_platform::atomic_file::PRIVATE);

@@ -17,6 +17,7 @@ use ranch_platform::plural::counted;
 use ranch_proto::{Coordinate, media_type};
 use ranch_sync::names::folders_of;
 use ranch_sync::plan::Step;
+use ranch_terminal::notice;
 use serde_json::json;
 
 use super::file_names::FileNames;
@@ -301,7 +302,7 @@ impl<'a> FolderExport<'a> {
         let text = format!("exported {scrolls}{of_phext} to {folder} ({bytes}){hint}");
         output::summary(&result, &text)?;
         if let Some(first) = others.first() {
-            output::notice(&format!(
+            notice(&format!(
                 "{folder} has {} without a scroll{of_phext}, such as {}; delete the files whose \
                  scrolls were deleted",
                 counted(others.len(), "other file"),
@@ -310,11 +311,11 @@ impl<'a> FolderExport<'a> {
         }
         for (name, KeptFile { at, .. }) in &self.kept {
             let path = self.folder.join(name);
-            output::notice(&format!("kept: {} differs from the scroll {at}", path.display()));
+            notice(&format!("kept: {} differs from the scroll {at}", path.display()));
         }
         for name in &self.in_use {
             let path = self.folder.join(name);
-            output::notice(&format!("kept: another program has {} open", path.display()));
+            notice(&format!("kept: another program has {} open", path.display()));
         }
         Ok(())
     }

@@ -11,12 +11,12 @@ use ranch_proto::Coordinate;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use ranch_sync::plan::Step;
 use ranch_sync::{Disk, State, names};
+use ranch_terminal::notice;
 
 use super::ImportError;
 use super::folder::FolderFile;
 use super::source::{Source, SourceFormat};
 use crate::error::CliError;
-use crate::output;
 use crate::transfer::export_record::{self, Record};
 use crate::transfer::fingerprint::Fingerprint;
 use crate::transfer::text_folder::Scope;
@@ -96,7 +96,7 @@ pub async fn deleted(
             scroll => record.step(&at, None, &scroll?) != Step::DeleteRemote,
         };
         if is_changed {
-            output::notice(&format!("kept: {at} has changed since the export"));
+            notice(&format!("kept: {at} has changed since the export"));
         }
         Ok::<_, ClientError>((!is_changed).then_some(entry))
     });
@@ -107,7 +107,7 @@ pub async fn deleted(
 /// The import is complete even if the folder is read-only, so a failure is only reported.
 pub fn store(record: &Record) {
     if let Err(error) = record.store() {
-        output::notice(&format!("{error}; export again before you edit the uploaded files"));
+        notice(&format!("{error}; export again before you edit the uploaded files"));
     }
 }
 

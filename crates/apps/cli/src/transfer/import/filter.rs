@@ -9,7 +9,7 @@ use ranch_http_client::api::Source;
 use ranch_sync::names::normalized;
 use ranch_sync::{ImportRules, SyncError};
 
-use crate::connection::secrets;
+use crate::account::secrets;
 use crate::transfer::text_folder::FolderEntry;
 
 pub struct Filter<'a> {

@@ -13,13 +13,13 @@ use ranch_api::tenants_file::{self, FileKey, FileTenant, Quota};
 use ranch_http_client::api::NewTenant;
 use ranch_platform::plural::counted_as;
 use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
+use ranch_terminal::notice;
 
 use super::find::{self, FoundFiles, TenantSettings};
 use super::source::Source;
 use super::targets::{Origin, Target};
 use super::{ImportError, Problem, Totals, layout};
 use crate::error::CliError;
-use crate::output;
 
 /// Tenant for phexts without a tenants file.
 const DEFAULT_TENANT: &str = "default";
@@ -146,7 +146,7 @@ impl Installation {
         }
         if found.sources.is_empty() && found.problems.is_empty() {
             for remark in skipped(&found) {
-                output::notice(&remark);
+                notice(&remark);
             }
             return Err(ImportError::NoFiles { path: path.to_owned() }.into());
         }

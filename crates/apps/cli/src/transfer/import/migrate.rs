@@ -19,6 +19,7 @@ use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::Coordinate;
 use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
+use ranch_terminal::{notice, text};
 
 use super::folder::FolderFile;
 use super::installation::{Installation, TenantData};
@@ -65,7 +66,7 @@ pub fn show_files(installation: &Installation) -> Result<(), CliError> {
             ]);
         }
     }
-    output::line(&output::table(&rows))
+    output::line(&text::table(&rows))
 }
 
 impl<'a> Migration<'a> {
@@ -123,7 +124,7 @@ impl<'a> Migration<'a> {
             Target::Existing => self.add_keys(id, tenant, tenant.usable_keys()).await?,
             Target::Disabled => return self.leave_out(id, tenant).await,
             Target::UpToDate => {
-                output::notice(&format!("tenant {id} exists, and already has these phexts"));
+                notice(&format!("tenant {id} exists, and already has these phexts"));
                 self.report.unchanged_phexts += tenant.files.len() as u64;
                 return Ok(());
             }
@@ -156,7 +157,7 @@ impl<'a> Migration<'a> {
         let files = if files.is_empty() { "no files" } else { &files };
         let text = format!("tenant {id} ({files}): its tenant in the ranch is disabled");
         if !tenant.enabled && stored.is_some_and(|stored| stored >= tenant.scrolls()) {
-            output::notice(&output::escaped(&format!("left out: {text}")));
+            notice(&text::escaped(&format!("left out: {text}")));
         } else {
             self.report.problems.push(format!("{text}; `ranch tenant enable ID` enables it"));
         }
@@ -202,7 +203,7 @@ impl<'a> Migration<'a> {
             self.report.keys.push(NewKey { tenant_id: id.clone(), api_key: key.to_owned() });
         }
         if first.is_none() && !tenant.keys.is_empty() {
-            output::notice(&format!(
+            notice(&format!(
                 "tenant {id}: its key is shorter than {CHOSEN_KEY_MIN} characters, which is \
                  allowed only in a tenants file; the new key on standard output replaces it"
             ));
@@ -220,12 +221,12 @@ impl<'a> Migration<'a> {
         for key in keys {
             let body = serde_json::json!({"key": key.expose(), "label": "from SQ"});
             match api::admin::add_key(&self.http, Some(id), body).await {
-                Err(error) if error.has_code("key-taken") => output::notice(&format!(
+                Err(error) if error.has_code("key-taken") => notice(&format!(
                     "tenant {id}: one of its keys is revoked or otherwise in use, and is left out"
                 )),
                 Err(error) => return Err(error.into()),
                 Ok(_) if tenant.target == Target::New => {}
-                Ok(_) => output::notice(&format!(
+                Ok(_) => notice(&format!(
                     "tenant {id} has got a key from SQ; its earlier keys stay valid until you \
                      revoke them"
                 )),
@@ -347,7 +348,7 @@ impl<'a> Migration<'a> {
     fn report_kept(&mut self, name: &str, unchanged: u64, kept: &[Coordinate]) {
         if let Some(record) = &self.exported {
             if unchanged > 0 {
-                output::notice(&format!(
+                notice(&format!(
                     "skipped {} unchanged since the export; to upload all files, delete {}",
                     counted_as(unchanged, "file that is", "files that are"),
                     record.path.display()
@@ -409,7 +410,7 @@ impl<'a> Migration<'a> {
                 counted(count, "scroll")
             );
             if tenant.new.is_none() || self.policy.update {
-                output::notice(&others);
+                notice(&others);
             } else {
                 // A tenant that was moved should be identical.
                 let found = scrolls.checksum().await?.unwrap_or_else(|| "none".to_owned());
@@ -444,7 +445,7 @@ impl<'a> Migration<'a> {
         let (mut count, mut first) = (0_usize, None);
         let verb = if self.policy.dry_run { "would delete" } else { "deleted" };
         let mut report = |Entry { coordinate, revision, .. }: &Entry| {
-            output::notice(&format!("{verb}: {coordinate} (revision {revision})"));
+            notice(&format!("{verb}: {coordinate} (revision {revision})"));
             first.get_or_insert_with(|| coordinate.clone());
             count += 1;
             if let (Some(record), Ok(at)) = (&mut self.exported, Coordinate::parse(coordinate)) {
@@ -459,16 +460,11 @@ impl<'a> Migration<'a> {
             deleted?;
         }
         let holder = holder(scrolls.phext.as_deref().unwrap_or(DEFAULT_PHEXT));
-        output::notice(&format!(
-            "{verb} {} of {holder} that {file} lacks",
-            counted(count, "scroll")
-        ));
+        notice(&format!("{verb} {} of {holder} that {file} lacks", counted(count, "scroll")));
         if let Some(first) = first.filter(|_| !self.policy.dry_run)
             && let Some(command) = undo_of_deletion(scrolls, &first).await
         {
-            output::notice(&format!(
-                "while the history has them, restore each like this: {command}"
-            ));
+            notice(&format!("while the history has them, restore each like this: {command}"));
         }
         self.report.deleted += count as u64;
         Ok(entries.len() - count)
@@ -557,17 +553,17 @@ fn is_about_tenant(error: &CliError) -> bool {
 
 fn report(refused: &[ClientError]) {
     for error in refused.iter().take(NAMED_MAX) {
-        output::notice(&format!("refused: {error}"));
+        notice(&format!("refused: {error}"));
     }
     if let Some(more) = refused.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
-        output::notice(&format!("refused: {more} more"));
+        notice(&format!("refused: {more} more"));
     }
 }
 
 /// Prints all problems, and fails if there are any.
 pub fn report_problems(problems: &[Problem]) -> Result<(), CliError> {
     for problem in problems {
-        output::notice(&format!("not imported: {}", output::escaped(problem)));
+        notice(&format!("not imported: {}", text::escaped(problem)));
     }
     match problems.len() {
         0 => Ok(()),

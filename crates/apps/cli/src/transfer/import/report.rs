@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ranch_platform::plural::counted;
+use ranch_terminal::notice;
 use serde::Serialize;
 
 use super::Problem;
@@ -47,7 +48,7 @@ impl Report {
         let counts = format!("scrolls: {new} new, {changed} changed, {deleted} deleted");
         if self.dry_run {
             for problem in &self.problems {
-                output::notice(&format!("would not be imported: {problem}"));
+                notice(&format!("would not be imported: {problem}"));
             }
             return output::line(&format!("{counts}; this was a dry run, nothing was written"));
         }
@@ -62,14 +63,14 @@ impl Report {
             0 => String::new(),
             count => format!("; phexts that were up to date: {count}"),
         };
-        output::notice(&format!(
+        notice(&format!(
             "{imported} {} ({}) of {from} in {:.1} s{skipped}",
             counted(new + changed, "scroll"),
             output::human_bytes(self.bytes),
             took.as_secs_f64(),
         ));
         if changed + deleted > 0 {
-            output::notice(&format!("{counts}; `ranch history` lists earlier texts"));
+            notice(&format!("{counts}; `ranch history` lists earlier texts"));
         }
         Ok(())
     }

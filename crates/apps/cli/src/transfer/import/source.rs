@@ -16,7 +16,8 @@ use ranch_proto::phext::{
 
 use super::folder::{FolderFile, TextFolder};
 use super::{ImportError, Totals};
-use crate::connection::secrets::{self, SecretError};
+use crate::account::secrets;
+use crate::account::secrets::SecretError;
 use crate::error::CliError;
 use crate::process::platform;
 use crate::transfer::jsonl::{self, Line};

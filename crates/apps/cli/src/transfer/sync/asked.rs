@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use ranch_platform::atomic_file;
 use ranch_sync::names::STATE_FOLDER;
 use ranch_sync::{Asked, SyncError};
-
-use crate::output;
+use ranch_terminal::notice;
 
 /// `None` if no question is open. A damaged record covers nothing, so the sync asks again.
 pub fn read(folder: &Path) -> Option<Asked> {
@@ -24,7 +23,7 @@ pub fn record(folder: &Path, questions: &[SyncError]) {
     let Some(asked) = Asked::of(questions) else { return };
     let (path, json) = (path_in(folder), serde_json::to_vec(&asked).map_err(io::Error::from));
     if let Err(error) = json.and_then(|it| atomic_file::write(&path, &it, atomic_file::PRIVATE)) {
-        output::notice(&format!("warning: cannot write {}: {error}", path.display()));
+        notice(&format!("warning: cannot write {}: {error}", path.display()));
     }
 }
 

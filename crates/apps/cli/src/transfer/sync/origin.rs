@@ -4,19 +4,19 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ranch_connection::access::Access;
+use ranch_connection::address::{Address, Addresses};
+use ranch_connection::contexts::Contexts;
+use ranch_connection::local::LocalConfig;
+use ranch_connection::options::{ClientArgs, LocalArgs};
+use ranch_connection::ownership;
 use ranch_http_client::{Trust, is_loopback_url};
 use ranch_platform::atomic_file;
 use ranch_platform::text_file;
 use ranch_sync::names::STATE_FOLDER;
 use serde::{Deserialize, Serialize};
 
-use crate::connection::access::Access;
-use crate::connection::address::{Address, Addresses};
-use crate::connection::contexts::Contexts;
-use crate::connection::local::LocalConfig;
-use crate::connection::options::{ClientArgs, LocalArgs};
 use crate::error::{CliError, CommandError};
-use crate::process::platform;
 
 const FILE: &str = "origin.json";
 
@@ -58,7 +58,7 @@ pub fn access(folder: &Path, client: &ClientArgs) -> Result<Access, CliError> {
         }
         origin => origin?,
     };
-    let Some(Origin { urls, context, is_demo, ca }) = origin else { return client.access() };
+    let Some(Origin { urls, context, is_demo, ca }) = origin else { return Ok(client.access()?) };
     let (mut client, url) = (client.clone(), urls.to_string());
     let is_local =
         urls.others.is_empty() && is_loopback_url(&url) && is_loopback_url(client.url.url());
@@ -119,7 +119,7 @@ impl Origin {
     /// Ignores the file of another user, who could otherwise choose where a key is sent.
     fn read(folder: &Path) -> Result<Option<Self>, CliError> {
         let path = path_in(folder);
-        if !platform::is_own(&path) {
+        if !ownership::is_own(&path) {
             return Ok(None);
         }
         let bytes = fs::read(&path).map_err(CliError::file("read", &path))?;

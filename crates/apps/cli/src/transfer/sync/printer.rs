@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ranch_http_client::before_request_id;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_sync::{Event, Options, Outcome, Problem, Side, Status, SyncError, exception_for, names};
+use ranch_terminal::{notice, text};
 use serde_json::{Value, json};
 
 use super::SyncCommandError;
@@ -73,12 +74,12 @@ impl Printer {
             let count = counts.entry(group).or_default();
             *count += usize::from(!matches!(problem, Problem::Secret(_)));
             if *count <= PROBLEMS_NAMED {
-                output::notice(&problem_line(path, problem));
+                notice(&problem_line(path, problem));
             }
         }
         for (problem, count) in counts.iter().filter(|(_, count)| **count > PROBLEMS_NAMED) {
             let more = format!("and {} more: {problem}", count - PROBLEMS_NAMED);
-            output::notice(&output::escaped(&more));
+            notice(&text::escaped(&more));
         }
         let ignored =
             repeated.iter().filter(|(_, it)| matches!(it, Problem::Gitignored { .. })).count();
@@ -87,19 +88,17 @@ impl Printer {
             [("private files and programs", private), ("paths in .gitignore", ignored)]
         {
             if count > 0 {
-                output::notice(&format!(
-                    "{what} that are still left out: {count}; --dry-run names them"
-                ));
+                notice(&format!("{what} that are still left out: {count}; --dry-run names them"));
             }
         }
         if new.iter().any(|(_, problem)| matches!(problem, Problem::Exposed(_))) {
-            output::notice(EXPOSED);
+            notice(EXPOSED);
         }
         self.problems.clone_from(&outcome.problems);
         self.print_despite_git(outcome);
         let questions: Vec<_> = outcome.questions.iter().map(ToString::to_string).collect();
         for question in questions.iter().filter(|it| !self.questions.contains(it)) {
-            let text = format!("held: {}. {HOW_TO_ANSWER}", output::escaped(question));
+            let text = format!("held: {}. {HOW_TO_ANSWER}", text::escaped(question));
             announce(&json!({"event": "question", "message": question}), &text);
         }
         self.questions = questions;
@@ -110,11 +109,11 @@ impl Printer {
         let new: Vec<_> =
             files.filter(|(path, _)| self.despite_git.insert((*path).clone())).collect();
         for (path, rule) in new.iter().take(PROBLEMS_NAMED) {
-            output::notice(&despite_git_line(path, rule));
+            notice(&despite_git_line(path, rule));
         }
         if new.len() > PROBLEMS_NAMED {
             let count = new.len() - PROBLEMS_NAMED;
-            output::notice(&format!("and {count} more git-ignored files; --status names all"));
+            notice(&format!("and {count} more git-ignored files; --status names all"));
         }
     }
 
@@ -123,7 +122,7 @@ impl Printer {
         self.print_problems(outcome, options);
         if outcome.withheld > 0 {
             let paths = counted_as(outcome.withheld, "path is", "paths are");
-            output::notice(&format!("{paths} held back, so the folder is not in step"));
+            notice(&format!("{paths} held back, so the folder is not in step"));
         }
         let (changes, conflicts) =
             (counted(self.changes, "change"), counted(self.conflicts, "conflict"));
@@ -188,7 +187,7 @@ impl Printer {
 
 /// Prints an event whose text is a notice.
 fn announce(event: &Value, text: &str) {
-    if output::is_json() { print_json(event) } else { output::notice(text) }
+    if output::is_json() { print_json(event) } else { notice(text) }
 }
 
 fn print_json(event: &Value) {
@@ -223,11 +222,11 @@ pub fn change_line(event: Event<'_>) -> String {
             (format!("move {}", place(side)), format!("{from} -> {to}"))
         }
     };
-    format!("{verb:<12}  {}", output::escaped(&paths))
+    format!("{verb:<12}  {}", text::escaped(&paths))
 }
 
 pub fn problem_line(path: &str, problem: &Problem) -> String {
-    output::escaped(&format!("{}: {path}: {problem}", kind(problem).1)).into_owned()
+    text::escaped(&format!("{}: {path}: {problem}", kind(problem).1)).into_owned()
 }
 
 pub fn despite_git_line(path: &str, rule: &str) -> String {
@@ -237,7 +236,7 @@ pub fn despite_git_line(path: &str, rule: &str) -> String {
         names::IGNORE_FILE,
         &exception_for(path, false)[1..]
     );
-    output::escaped(&line).into_owned()
+    text::escaped(&line).into_owned()
 }
 
 pub fn problem_json(path: &str, problem: &Problem) -> Value {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use indicatif::ProgressBar;
 use ranch_platform::plural::counted;
 use ranch_sync::Progress;
+use ranch_terminal::notice;
 
 use crate::output::{self, human_bytes};
 
@@ -41,7 +42,7 @@ impl Meter {
             }
         } else if bar.is_hidden() && printed.elapsed() >= LINE_INTERVAL {
             let (bytes, total) = (human_bytes(bytes), human_bytes(total_bytes));
-            output::notice(&format!("syncing: {count}, {bytes} of {total}"));
+            notice(&format!("syncing: {count}, {bytes} of {total}"));
             *printed = Instant::now();
         }
         bar.set_prefix(count);

@@ -14,19 +14,20 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use std::{env, fs, io};
 
+use ranch_connection::contexts;
 use ranch_platform::atomic_file;
 use ranch_proto::{backup, hex};
+use ranch_terminal::notice;
+use ranch_terminal::signals::StopSignals;
 use serde_json::json;
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use super::is_incomplete;
 use super::turns::Signal;
-use crate::connection::contexts;
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::process::platform;
-use crate::process::shutdown::StopSignals;
 
 /// Variables that would override what the folder remembers. A service does not get them.
 const OVERRIDES: [&str; 4] = ["RANCH_URL", "RANCH_KEY", "RANCH_CA", "RANCH_CONTEXT"];
@@ -123,7 +124,7 @@ pub async fn install(
     let mut signals = StopSignals::new().map_err(|source| CliError::Runtime { source })?;
     let earlier = plan.installed_files();
     if !earlier.is_empty() {
-        output::notice(&format!("stopping {} until this sync has ended", job.name));
+        notice(&format!("stopping {} until this sync has ended", job.name));
         plan.remove(folder).await?;
     }
     let synced: Result<(), CliError> = tokio::select! {
@@ -134,7 +135,7 @@ pub async fn install(
         if !earlier.is_empty()
             && let Err(error) = plan.add(&earlier).await
         {
-            output::notice(&format!("cannot start {} again: {error}", job.name));
+            notice(&format!("cannot start {} again: {error}", job.name));
         }
         return synced;
     }
@@ -240,7 +241,7 @@ impl Plan {
             }
         };
         if timeout(UNLOCK_TIMEOUT, unlocked).await.is_err() {
-            output::notice(&format!("a sync is still running in {}", folder.display()));
+            notice(&format!("a sync is still running in {}", folder.display()));
         }
         Ok(())
     }

@@ -5,16 +5,16 @@ use std::fs;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use ranch_connection::access::Access;
+use ranch_connection::options::LocalArgs;
 use ranch_http_client::{Http, api};
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
 use ranch_sync::{Deletions, Disk, Engine, Event, HttpRemote, Location, Options, State, SyncError};
 
 use super::printer::Printer;
 use super::{SyncArgs, SyncCommandError, asked, is_synced_folder, origin, turns};
-use crate::connection::access::Access;
-use crate::connection::contexts::syncs::{Lease, restored_instance};
-use crate::connection::options::LocalArgs;
-use crate::connection::secrets;
+use crate::account::secrets;
+use crate::account::syncs::{Lease, restored_instance};
 use crate::error::CliError;
 
 pub struct Session {

@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use ranch_platform::plural::{counted, counted_as};
 use ranch_sync::{Event, Outcome, names};
+use ranch_terminal::{notice, text};
 use serde_json::{Value, json};
 
 use super::printer::{self, change_line, despite_git_line, problem_json, problem_line};
@@ -21,7 +22,7 @@ pub async fn run(args: &SyncArgs) -> Result<(), CliError> {
     let (background, background_line) = background(&args.folder);
     // The line matters most when the ranch is out of reach.
     let failed = |error: CliError| {
-        output::notice(background_line);
+        notice(background_line);
         error
     };
     let changes = Rc::new(RefCell::new(Vec::new()));
@@ -67,7 +68,7 @@ pub async fn run(args: &SyncArgs) -> Result<(), CliError> {
     lines.insert(0, verdict);
     lines.extend(problems.iter().map(|(path, problem)| problem_line(path, problem)));
     lines.extend(despite_git.iter().map(|(path, rule)| despite_git_line(path, rule)));
-    lines.extend(copies.iter().map(|copy| format!("conflict copy: {}", output::escaped(copy))));
+    lines.extend(copies.iter().map(|copy| format!("conflict copy: {}", text::escaped(copy))));
     lines.push(background_line.to_owned());
     output::report(&status, &lines.join("\n"))?;
     match stop {

@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use ranch_sync::names::{LOCK_FILE, STATE_FILE, STATE_FOLDER};
 use ranch_sync::{Disk, SyncError};
+use ranch_terminal::notice;
 use tokio::time::{Instant, sleep};
-
-use crate::output;
 
 /// Time between two checks of a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -87,7 +86,7 @@ pub async fn open(folder: &Path, has_asked: bool) -> Result<Disk, SyncError> {
     let attempt = || Disk::open(folder);
     match retry_while_busy(if has_asked { QUIET_TIME } else { CHECK_TIME }, attempt).await {
         Err(SyncError::Busy { .. }) if has_asked => {
-            output::notice("waiting for the background sync, which is busy or suspended");
+            notice("waiting for the background sync, which is busy or suspended");
             retry_while_busy(RELEASE_TIME, attempt).await
         }
         result => result,

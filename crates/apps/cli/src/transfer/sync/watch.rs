@@ -10,6 +10,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ranch_sync::{Status, SyncError};
+use ranch_terminal::notice;
+use ranch_terminal::signals::StopSignals;
 use tokio::time::timeout;
 
 use super::printer::Printer;
@@ -17,8 +19,6 @@ use super::session::{Session, logged_out};
 use super::turns::{self, Signal};
 use super::{SyncArgs, asked, is_synced_folder, origin, stored_state, vault};
 use crate::error::CliError;
-use crate::output;
-use crate::process::shutdown::StopSignals;
 
 /// Time between two attempts while the whole folder is held.
 const RETRY_INTERVAL: Duration = Duration::from_mins(1);
@@ -95,7 +95,7 @@ impl Watch {
             {
                 tokio::spawn(vault::mark(http.clone(), folder.clone(), options.location.clone()));
                 if let Err(error) = origin::remember(&folder, &access) {
-                    output::notice(&format!("warning: {error}"));
+                    notice(&format!("warning: {error}"));
                 }
             }
             if let Status::Synced(outcome) | Status::Transferring(outcome) = &status {

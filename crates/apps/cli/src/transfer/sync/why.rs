@@ -7,6 +7,7 @@ use std::path::{Component, Path};
 use std::rc::Rc;
 
 use ranch_sync::{Asked, Event, Explanation, Problem, names};
+use ranch_terminal::text;
 use serde_json::json;
 
 use super::printer::{self, change_line};
@@ -63,7 +64,7 @@ pub async fn run(args: &SyncArgs, given: &Path) -> Result<(), CliError> {
     };
     let mut lines = vec![format!("{}: {path}: {reason}", state.1)];
     lines.extend(rule.as_ref().map(|rule| format!("rule: {rule}")));
-    let text: Vec<_> = lines.iter().map(|line| output::escaped(line)).collect();
+    let text: Vec<_> = lines.iter().map(|line| text::escaped(line)).collect();
     let answer = json!({"path": path, "kind": state.0, "message": reason, "rule": rule});
     output::report(&answer, &text.join("\n"))
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use clap::Args;
 use ranch_platform::atomic_file::parent;
+use ranch_terminal::signals::StopSignals;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
@@ -20,7 +21,6 @@ use tokio::time::sleep;
 
 use super::{Job, OVERRIDES, RESTART_DELAY};
 use crate::error::{CliError, NO_RESTART};
-use crate::process::shutdown::StopSignals;
 use crate::transfer::sync::is_synced_folder;
 
 pub const COMMAND: &str = "supervise-sync";
