@@ -12,6 +12,7 @@ use std::{fs, io};
 use clap::Args;
 use ranch_api::admin::Node;
 use ranch_cli::error::CliError;
+use ranch_config::compat::REMOVED_KEYS;
 use ranch_connection::local::{LocalConfig, is_this_machine};
 use ranch_connection::options::LocalArgs;
 use ranch_terminal::notice;
@@ -52,7 +53,7 @@ pub(super) async fn check_nodes(binary: &Binary, nodes: &[Node]) -> Result<(), U
             continue;
         }
         // Another machine or a container shows only the settings with which its node has started.
-        let mut removed = ranch_config::REMOVED.iter().map(|(at, key)| format!("[{at}] {key}"));
+        let mut removed = REMOVED_KEYS.iter().map(|(at, key)| format!("[{at}] {key}"));
         if let Some(setting) = removed.find(|setting| node.settings.contains_key(setting))
             && binary.versions.formats == BinaryVersions::ours().formats
         {

@@ -13,6 +13,7 @@ mod account;
 mod admin;
 mod bench;
 mod client_command;
+mod compat;
 pub mod error;
 mod operator_command;
 pub mod output;

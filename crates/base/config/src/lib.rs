@@ -9,6 +9,7 @@
 //! that it needs.
 
 pub mod address_book;
+pub mod compat;
 mod environment;
 mod error;
 pub mod members;
@@ -90,9 +91,6 @@ pub const SECTIONS: [(&str, &[&str]); 10] = [
     ("log", LogConfig::KEYS),
     ("node", NodeConfig::KEYS),
 ];
-
-/// Sections and keys that no longer exist.
-pub const REMOVED: [(&str, &str); 1] = [("cluster", "read_mode")];
 
 impl Default for Config {
     fn default() -> Self {

@@ -7,6 +7,7 @@ use ranch_proto::directory::Directory;
 use ranch_proto::schema::NodeRecord;
 use serde::{Deserialize, Serialize};
 
+use crate::compat::shuts_out_revoked;
 use crate::{Config, NodeConfig, host_and_port, is_loopback};
 
 pub const MEMBERS_FILE: &str = "members.toml";
@@ -37,12 +38,6 @@ pub struct Member {
     pub revoked: bool,
     /// How often `ranch node readmit` has led to another key.
     pub generation: u32,
-}
-
-/// Whether revoked nodes count as down. Under 0.7.0, a group of one or two could depend on one, and
-/// must survive the upgrade. That node cannot announce a new binary, so it holds the version.
-pub fn shuts_out_revoked(directory: &Directory) -> bool {
-    directory.version() > 8 || directory.nodes_needed() >= 3
 }
 
 impl From<&NodeRecord> for Member {

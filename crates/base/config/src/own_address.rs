@@ -9,12 +9,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use crate::address_book::AddressBook;
+use crate::compat::looks_guessed;
 use crate::members::Members;
 use crate::networks::{Network, is_lost, is_present};
 use crate::{Config, host_and_port};
 
 /// The file in `identity_dir` with the address that the set-up guessed. It is empty if the operator
-/// gave one, and 0.6.0 did not write it.
+/// gave one.
 pub const GUESS_FILE: &str = "guessed-address";
 /// How a generated `ranch.toml` begins.
 pub(crate) const GENERATED: &str = "# This machine's settings;";
@@ -116,12 +117,6 @@ impl Config {
     }
 }
 
-/// Whether an address from 0.6.0 is the obvious one. Any other was chosen for a reason.
-fn looks_guessed(addr: SocketAddr, is_lost: bool, networks: &[Network]) -> bool {
-    let fits = |it: &Network| if is_lost { it.contains(addr.ip()) } else { addr.ip() == it.ip };
-    addr.port() == NODE_PORT && networks.iter().any(|it| it.is_main && fits(it))
-}
-
 /// The address in the lost one's subnet, or else on its interface.
 fn successor(lost: IpAddr, book: &AddressBook, networks: &[Network]) -> Option<IpAddr> {
     let fits = |len: u32| book.prefix_len.map_or(len >= LAN_PREFIX_LEN_MIN, |known| known == len);
@@ -159,14 +154,5 @@ mod tests {
         assert_eq!(after(&up), Some([192, 168, 1, 7].into()));
         up.push(network("wlan0", [10, 0, 0, 6], 24));
         assert_eq!(after(&up), Some([10, 0, 0, 6].into()));
-    }
-
-    #[test]
-    fn only_the_obvious_address_of_an_earlier_release_counts_as_guessed() {
-        let up = [network("eth0", [10, 0, 0, 5], 24), network("wg0", [10, 9, 0, 1], 24)];
-        let guessed = |addr: &str, is_lost| looks_guessed(addr.parse().unwrap(), is_lost, &up);
-        assert!(guessed("10.0.0.5:7100", false) && guessed("10.0.0.4:7100", true));
-        assert!(!guessed("10.0.0.5:7101", false) && !guessed("10.0.0.4:7100", false));
-        assert!(!guessed("10.9.0.1:7100", false) && !guessed("10.8.0.1:7100", true));
     }
 }

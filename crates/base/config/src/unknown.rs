@@ -3,8 +3,9 @@
 
 use toml::de::{DeTable, DeValue};
 
+use super::SECTIONS;
+use super::compat::REMOVED_KEYS;
 use super::error::{ConfigError, Location};
-use super::{REMOVED, SECTIONS};
 
 /// Returns an error for the first unknown section or key, or if `text` is not TOML.
 pub(super) fn check(text: &str) -> Result<(), ConfigError> {
@@ -63,7 +64,7 @@ fn unknown_key(
     name: &str,
 ) -> ConfigError {
     let section_of_key = SECTIONS.iter().find(|(_, others)| others.contains(&name));
-    let remedy = if REMOVED.contains(&(section, name)) {
+    let remedy = if REMOVED_KEYS.contains(&(section, name)) {
         "this setting no longer exists, so remove this line".to_owned()
     } else if let Some((other, _)) = section_of_key {
         format!("`{name}` is a key of {}", heading(other))

@@ -2,7 +2,7 @@
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use ranch_api::keys::{CreatedKey, EndedKey, Key, KeyStatus, Keys, RevokedKey};
+use ranch_api::keys::{CreatedKey, Key, KeyStatus, Keys, RevokedKey};
 use ranch_connection::options::ClientArgs;
 use ranch_http_client::{Call, percent_encode};
 use ranch_terminal::notice;
@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::admin::tenant::keys::{key_table, name_keys};
 use crate::admin::tenant::scope;
 use crate::error::{CliError, CommandError};
-use crate::{output, time};
+use crate::{compat, output, time};
 
 const KEYS: &str = "/api/v2/keys";
 
@@ -167,22 +167,12 @@ async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
     };
     let call = Call::delete(format!("{KEYS}/{}", percent_encode(id)), format!("revoking {id}"));
     let mut revoked: RevokedKey = http.ask_json(&call).await?;
-    // Below cluster version 9, the response names none.
     if revoked.descendants.is_empty() {
-        revoked.descendants = descendants(&keys, id);
+        revoked.descendants = compat::descendants(&keys, id);
     }
     let text = match &revoked.descendants[..] {
         [] => format!("revoked {id}"),
         ended => format!("revoked {id} and its descendants {}", name_keys(ended)),
     };
     output::report(&revoked, &text)
-}
-
-fn descendants(keys: &[Key], id: &str) -> Vec<EndedKey> {
-    let mut all = Vec::new();
-    for child in keys.iter().filter(|key| key.parent.as_deref() == Some(id)) {
-        all.push(EndedKey { key_id: child.key_id.clone(), label: child.label.clone() });
-        all.extend(descendants(keys, &child.key_id));
-    }
-    all
 }

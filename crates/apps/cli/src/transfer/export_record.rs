@@ -17,17 +17,16 @@ use ranch_sync::plan::Step;
 
 use super::fingerprint::Fingerprint;
 use super::text_folder::Scope;
+use crate::compat;
 use crate::error::CliError;
 
 pub const RECORD_FILE: &str = ".ranch-export";
-/// The entry that says which scrolls were exported. No file has this name. Releases up to 0.3.0 did
-/// not write it.
+/// The entry that says which scrolls were exported. No file has this name.
 const SOURCE: &str = "/source";
 /// Begins the entry with the media type of a file, if an import would choose another one.
 const MEDIA_TYPE: &str = "/media-type/";
-/// Begins the digest of a large file, which is derived from the hash that the ranch lists. Releases
-/// up to 0.4.0 derived all digests from the contents.
-const OF_HASH: &str = "xxh3:";
+/// Begins the digest of a large file, which is derived from the hash that the ranch lists.
+pub const OF_HASH: &str = "xxh3:";
 
 /// The contents of [`RECORD_FILE`]: the digest of each file by its name. The name has [`PATH_MARK`]
 /// if the address of the scroll has it.
@@ -145,7 +144,7 @@ impl Record {
     }
 
     /// Includes the scroll's address, so that an export of another phext does not replace the file.
-    fn seal(&self, at: &Coordinate, contents: &str) -> String {
+    pub fn seal(&self, at: &Coordinate, contents: &str) -> String {
         hex::encode(&backup::digest(format!("{}\n{at}\n{contents}", self.phext).as_bytes()))
     }
 
@@ -164,13 +163,7 @@ impl Record {
     /// Whether a file or scroll has the contents that were exported.
     pub fn is_unchanged(&self, at: &Coordinate, contents: &Fingerprint) -> bool {
         let Some(recorded) = self.get(at) else { return false };
-        if recorded.starts_with(OF_HASH) {
-            return recorded == self.digest(at, contents);
-        }
-        let matches = |contents: &Fingerprint| {
-            contents.digest().is_some_and(|it| recorded == self.seal(at, &hex::encode(&it)))
-        };
-        matches(contents) || (self.source().is_none() && matches(&contents.decoded()))
+        recorded == self.digest(at, contents) || compat::has_old_digest(self, at, contents)
     }
 
     /// Compares a scroll and its file, if it has one, with what was exported.

@@ -6,8 +6,7 @@ use std::io;
 use bytes::Bytes;
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{Hasher, Metadata, PhextClient, Source};
-use ranch_platform::text_file;
-use ranch_proto::backup::{self, Digest};
+use ranch_proto::backup::Digest;
 use ranch_proto::phext::SCROLL_BYTES_MAX;
 
 use super::payload::IN_MEMORY_BYTES_MAX;
@@ -15,7 +14,12 @@ use super::payload::IN_MEMORY_BYTES_MAX;
 #[derive(Clone, Debug)]
 pub enum Fingerprint {
     Small(Bytes),
-    Large { size: u64, hash: String, digest: Option<Digest> },
+    /// Only [old records](crate::compat::has_old_digest) need the digest.
+    Large {
+        size: u64,
+        hash: String,
+        digest: Option<Digest>,
+    },
 }
 
 impl PartialEq for Fingerprint {
@@ -78,32 +82,12 @@ impl Fingerprint {
             Self::Large { hash, .. } => hash.clone(),
         }
     }
-
-    /// The digest that releases up to 0.4.0 have recorded for contents of any size.
-    pub fn digest(&self) -> Option<Digest> {
-        match self {
-            Self::Small(bytes) => Some(backup::digest(bytes)),
-            Self::Large { digest, .. } => *digest,
-        }
-    }
-
-    /// A small text in UTF-8 without its byte order mark, which is what releases up to 0.3.0
-    /// stored and recorded. Other contents stay as they are.
-    #[must_use]
-    pub fn decoded(&self) -> Self {
-        if let Self::Small(bytes) = self
-            && let Ok(text) = text_file::decode_marked(bytes)
-        {
-            return Self::Small(text.into_owned().into());
-        }
-        self.clone()
-    }
 }
 
 struct Hashers {
     size: u64,
     hash: Hasher,
-    /// `None` for contents that are too large for an earlier release.
+    /// `None` for contents that are too large to be in an old record.
     digest: Option<Box<blake3::Hasher>>,
 }
 

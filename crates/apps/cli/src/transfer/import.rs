@@ -10,7 +10,7 @@ mod chain;
 mod exported;
 mod filter;
 mod find;
-mod folder;
+pub mod folder;
 mod hashes;
 mod installation;
 mod layout;

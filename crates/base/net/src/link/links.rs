@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use parking_lot::RwLock;
 use ranch_config::address_book::AddressBook;
-use ranch_config::members::shuts_out_revoked;
+use ranch_config::compat::shuts_out_revoked;
 use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::NodeId;

@@ -24,7 +24,6 @@ use super::file_names::FileNames;
 use super::unnamed::UnnamedFile;
 use super::{ExportError, Exported, Place};
 use crate::error::CliError;
-use crate::output;
 use crate::process::platform;
 use crate::scrolls::scroll::phext_clause;
 use crate::transfer::export_record::Record;
@@ -32,6 +31,7 @@ use crate::transfer::fingerprint::Fingerprint;
 use crate::transfer::payload::{self, Payload, temporary_file_error};
 use crate::transfer::text_folder::{self, FolderEntry, Scope, is_hidden};
 use crate::transfer::{download, jsonl};
+use crate::{compat, output};
 
 /// Maximum versions of a scroll that are listed, and maximum versions that are read, to recognize a
 /// file.
@@ -174,9 +174,10 @@ impl<'a> FolderExport<'a> {
                 return Ok(());
             }
             Local::Unreadable => Step::Merge,
-            // Releases up to 0.3.0 decoded the files of folders, and doubled byte order marks.
-            // Such a file must equal its record, or an import would take it for an edit.
-            Local::File(local) => match self.record.step(at, Some(&local.decoded()), &text) {
+            // An old export may have doubled the byte order mark. Such a file must equal its
+            // record, or an import would take it for an edit.
+            Local::File(local) => match self.record.step(at, Some(&compat::decoded(&local)), &text)
+            {
                 Step::Nothing | Step::Download => Step::Download,
                 _ => self.record.step(at, Some(&local), &text),
             },
@@ -358,7 +359,7 @@ async fn read_current(scrolls: &PhextClient, at: &Coordinate) -> Result<Option<P
 /// Whether the history is known to have this text as a version of a scroll.
 async fn is_in_history(scrolls: &PhextClient, at: &Coordinate, text: &Fingerprint) -> bool {
     let Ok(page) = scrolls.history(at, LISTED_VERSIONS_MAX, None).await else { return false };
-    let texts = [text.clone(), text.decoded()];
+    let texts = [text.clone(), compat::decoded(text)];
     let has_length = |bytes: u64| texts.iter().any(|text| text.size() == bytes);
     // A deletion has no bytes, like an empty file.
     let versions = page.results.iter().filter(|version| version.op != VersionOp::Delete);

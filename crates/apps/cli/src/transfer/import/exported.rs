@@ -16,6 +16,7 @@ use ranch_terminal::notice;
 use super::ImportError;
 use super::folder::FolderFile;
 use super::source::{Source, SourceFormat};
+use crate::compat;
 use crate::error::CliError;
 use crate::transfer::export_record::{self, Record};
 use crate::transfer::fingerprint::Fingerprint;
@@ -70,12 +71,7 @@ async fn describes(
     if let Some(source) = record.source() {
         return Ok(export_record::source(scrolls, record.scope.below()).await? == *source);
     }
-    // Releases up to 0.3.0 did not record the tenant, but a digest includes the address.
-    let is_unchanged = |file: &FolderFile| {
-        let contents = file.payload().ok().and_then(|it| Fingerprint::of(&it.source).ok());
-        contents.is_some_and(|it| record.is_unchanged(&file.at, &it))
-    };
-    Ok(files.iter().any(is_unchanged) && !scrolls.entries(None, None).await?.results.is_empty())
+    compat::describes_without_source(record, files, scrolls).await
 }
 
 /// Of the scrolls without a file, returns those whose file the user has deleted, and that nobody

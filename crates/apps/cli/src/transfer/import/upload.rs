@@ -21,6 +21,7 @@ use super::ImportError;
 use super::folder::FolderFile;
 use super::listed::Listed;
 use super::source::{Scroll, Source};
+use crate::compat;
 use crate::error::CliError;
 use crate::transfer::export_record::Record;
 use crate::transfer::fingerprint::Fingerprint;
@@ -313,8 +314,9 @@ impl Upload<'_> {
     }
 
     fn has_same_contents(&self, wanted: &Fingerprint, found: &Fingerprint) -> bool {
-        // Releases up to 0.3.0 decoded the files of folders. That is no difference to report.
-        wanted == found || (!self.replace && self.source.is_folder() && wanted.decoded() == *found)
+        // An old import may have decoded the file. That is no difference to report.
+        wanted == found
+            || (!self.replace && self.source.is_folder() && compat::decoded(wanted) == *found)
     }
 
     fn has_same_metadata(&self, wanted: &Payload, found: &Metadata) -> bool {
