@@ -15,6 +15,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::error::HarnessError;
@@ -69,20 +70,29 @@ impl Response {
     /// # Panics
     /// If it is not JSON.
     #[must_use]
-    pub fn json(&self) -> serde_json::Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
     /// The JSON body of a successful response to a request for `target`.
     pub(crate) fn parse<T: DeserializeOwned>(&self, target: &str) -> Result<T, HarnessError> {
-        let status = self.status;
-        let unexpected =
-            |body| HarnessError::UnexpectedResponse { asked: target.to_owned(), status, body };
-        if status != 200 {
-            return Err(unexpected(self.text()));
+        if self.status != 200 {
+            return Err(self.unexpected(target));
         }
-        serde_json::from_slice(&self.body)
-            .map_err(|error| unexpected(format!("{error} in {}", self.text())))
+        serde_json::from_slice(&self.body).map_err(|error| HarnessError::UnexpectedResponse {
+            asked: target.to_owned(),
+            status: self.status,
+            body: format!("{error} in {}", self.text()),
+        })
+    }
+
+    pub(crate) fn unexpected(&self, target: &str) -> HarnessError {
+        let (asked, status, body) = (target.to_owned(), self.status, self.text());
+        HarnessError::UnexpectedResponse { asked, status, body }
+    }
+
+    pub fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
     }
 
     /// A header field; empty if absent or not printable.
@@ -151,6 +161,15 @@ impl Client {
             self.link = None;
         }
         answer
+    }
+
+    pub async fn send_json(
+        &mut self,
+        method: Method,
+        target: &str,
+        body: &Value,
+    ) -> Result<Response, ClientError> {
+        self.send(method, target, &[("content-type", "application/json")], body.to_string()).await
     }
 
     /// Sends a request of the model, which has its own key.
@@ -244,10 +263,7 @@ impl Client {
     }
 
     async fn exchange(&mut self, request: Request<Full<Bytes>>) -> Result<Response, ClientError> {
-        if let Some(link) = self.link.take_if(|link| link.is_closed()) {
-            drop(link);
-        }
-        let kept = self.link.take();
+        let kept = self.link.take().filter(|link| !link.is_closed());
         let fresh = kept.is_none();
         let mut link = match kept {
             Some(link) => link,

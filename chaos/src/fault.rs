@@ -283,7 +283,8 @@ impl FaultKind {
         (self == other && !self.takes_down())
             || both(Need::Clocks)
             // These end only when the cluster is healthy.
-|| self.needs_names() || other.needs_names()
+            || self.needs_names()
+            || other.needs_names()
             || (thaws && both(Need::Disks))
             || (self.changes_members() && other.changes_members())
     }

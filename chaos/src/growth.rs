@@ -111,9 +111,8 @@ impl Driver {
         let shards = cluster.shards.len();
         if self.growth == Growth::AddShards {
             if cluster.is_grown() {
-                let json = [("content-type", "application/json")];
-                let body = serde_json::json!({ "shards": shards + 1 }).to_string();
-                self.client.send(Method::PATCH, "/api/v2/admin/cluster", &json, body).await?;
+                let body = serde_json::json!({ "shards": shards + 1 });
+                self.client.send_json(Method::PATCH, "/api/v2/admin/cluster", &body).await?;
             }
             return Ok(());
         }

@@ -6,15 +6,16 @@
 //! Here, writers give up early, and each router has spare readers that begin only after a write.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::client::Client;
+use crate::client::{Client, Response};
 use crate::verdict::Verdict;
 
 /// The tenant that the probes use.
@@ -72,22 +73,18 @@ impl Probes {
     /// Stops the probes, and returns what they found.
     #[must_use]
     pub fn finish(self) -> Verdict {
-        self.shared.findings().verdict()
+        self.shared.findings.lock().verdict()
     }
 }
 
 impl Shared {
-    fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn write(self: Arc<Self>, mut client: Client, mut rng: Rng) {
         loop {
             sleep(WRITE_INTERVAL.mul_f64(2.0 * rng.f64())).await;
             let response = client.write(PHEXT, SCROLL, "probe").await.ok();
-            let acknowledged = response.filter(|it| (200..300).contains(&it.status));
+            let acknowledged = response.filter(Response::is_success);
             if let Some(revision) = acknowledged.and_then(|it| it.revision()) {
-                self.findings().learn(revision);
+                self.findings.lock().learn(revision);
                 self.wake_readers.iter().for_each(Notify::notify_one);
             }
         }
@@ -97,13 +94,13 @@ impl Shared {
         let mut client = Client::new(router, Some(&key));
         loop {
             self.wake_readers[index].notified().await;
-            let known = self.findings().revision;
+            let known = self.findings.lock().revision;
             let revision = match client.read(PHEXT, SCROLL).await {
                 Ok(response) if response.status == 200 => response.etag().unwrap_or(0),
                 Ok(response) if response.status == 404 => 0,
                 _ => continue,
             };
-            self.findings().record_read(router, known, revision);
+            self.findings.lock().record_read(router, known, revision);
         }
     }
 }

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use serde_json::json;
 
-use crate::client::{Client, Response};
+use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
 use crate::fault::backlog::NodeRelays;
@@ -321,21 +322,18 @@ impl Ranch {
         quota_mb: f64,
         rate_per_s: Option<u32>,
     ) -> Result<String, HarnessError> {
-        let body = serde_json::json!({
+        let body = json!({
             "tenant_id": id,
             "quota_mb": quota_mb,
             "rate_per_s": rate_per_s,
         });
-        let body = body.to_string();
         let target = "/api/v2/admin/tenants/add";
-        let json = [("content-type", "application/json")];
-        let mut client = self.client(Some(ADMIN_KEY));
-        let answer = client.send(Method::POST, target, &json, body).await?;
+        let answer = self.client(Some(ADMIN_KEY)).send_json(Method::POST, target, &body).await?;
         let key = serde_json::from_slice::<serde_json::Value>(&answer.body)
             .ok()
             .filter(|_| answer.status == 201)
             .and_then(|made| made["api_key"].as_str().map(str::to_owned));
-        key.ok_or_else(|| unexpected(target, &answer))
+        key.ok_or_else(|| answer.unexpected(target))
     }
 
     /// Requests the state of the cluster.
@@ -394,13 +392,5 @@ impl Drop for Ranch {
             self.deployment.dir.disable_cleanup(true);
             eprintln!("--- data and complete logs are kept in {} ---", self.dir().display());
         }
-    }
-}
-
-fn unexpected(asked: &str, answer: &Response) -> HarnessError {
-    HarnessError::UnexpectedResponse {
-        asked: asked.to_owned(),
-        status: answer.status,
-        body: answer.text(),
     }
 }

@@ -11,7 +11,8 @@ use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use crate::error::HarnessError;
 
@@ -106,7 +107,7 @@ impl Reaper {
     }
 
     fn send(&self, verb: &str, what: &dyn std::fmt::Display) {
-        let mut pipe = self.pipe.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut pipe = self.pipe.lock();
         if let Some(pipe) = pipe.as_mut() {
             // If the shell is gone, the owner's Drop still ends its processes.
             let _ = writeln!(pipe, "{verb} {what}");
@@ -116,7 +117,7 @@ impl Reaper {
 
 impl Drop for Reaper {
     fn drop(&mut self) {
-        let pipe = self.pipe.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let pipe = self.pipe.get_mut();
         drop(pipe.take());
         let _ = self.shell.wait();
     }

@@ -14,8 +14,9 @@ mod rule;
 use std::collections::HashSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use ranch_platform::rate_limiter::{RateLimiter, time_for};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{mpsc, oneshot};
@@ -120,18 +121,14 @@ impl Relay {
 
     /// How often the current rule was applied.
     pub fn hits(&self) -> u64 {
-        self.shared.state().hits
+        self.shared.state.lock().hits
     }
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The fault that a request meets.
     fn select(&self, head: &Head) -> Fault {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Rule { fault, extent } = state.rule.clone();
         let request = (head.method.clone(), head.path().to_owned());
         let is_selected = fault.concerns(head)
@@ -150,14 +147,14 @@ impl Shared {
 
     /// Counts an application of the rule, and returns the number of earlier ones.
     fn hit(&self) -> u64 {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.hits += 1;
         state.hits - 1
     }
 
     /// Counts bytes if the rule says so, and returns whether the link breaks with them.
     fn breaks_with(&self, bytes: usize) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Fault::BreakAfter(period) = state.rule.fault else { return false };
         let before = state.hits;
         state.hits += bytes as u64;
@@ -166,14 +163,14 @@ impl Shared {
 
     /// Waits until the link has carried `bytes`, after those of other connections.
     async fn carry(&self, direction: Direction, bytes: usize) {
-        let Fault::Rate(bytes_per_s) = self.state().rule.fault else { return };
+        let Fault::Rate(bytes_per_s) = self.state.lock().rule.fault else { return };
         tokio::time::sleep_until(self.reserve(direction, bytes, bytes_per_s)).await;
     }
 
     /// Queues bytes at the link, and returns when it will have carried them.
     fn reserve(&self, direction: Direction, bytes: usize, bytes_per_s: u64) -> Instant {
         let (now, slot) = (Instant::now(), time_for(bytes as u64, bytes_per_s));
-        now + self.state().links[direction as usize].reserve(now, slot) + slot
+        now + self.state.lock().links[direction as usize].reserve(now, slot) + slot
     }
 
     fn listen(&self, addr: SocketAddr) -> io::Result<TcpListener> {
@@ -204,7 +201,7 @@ async fn serve(
             }
             Some(end) = connections.join_next() => {
                 // A crash that ends after the next rule has arrived would never be healed.
-                let is_wanted = shared.state().rule.fault == Fault::Crash;
+                let is_wanted = shared.state.lock().rule.fault == Fault::Crash;
                 if is_wanted && matches!(end, Ok(Ok(End::Crashed))) {
                     listener = None;
                     connections.shutdown().await;
@@ -218,7 +215,7 @@ async fn serve(
                 } else if listener.is_none() {
                     listener = Some(shared.listen(addr)?);
                 }
-                *shared.state() = State { rule, ..State::default() };
+                *shared.state.lock() = State { rule, ..State::default() };
                 // The caller may have stopped waiting.
                 let _ = done.send(());
             }

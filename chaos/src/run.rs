@@ -87,6 +87,11 @@ impl Outcome {
         let identical = self.states.faults.is_empty();
         identical && self.ineffective.is_empty() && kept
     }
+
+    /// The verdict on a promise, if the scenario has it.
+    fn verdict_mut(&mut self, promise: Promise) -> Option<&mut Verdict> {
+        self.verdicts.iter_mut().find(|(it, _)| *it == promise).map(|(_, verdict)| verdict)
+    }
 }
 
 /// Runs a plan, and reports its progress to `say`.
@@ -155,23 +160,20 @@ async fn run_under_load(plan: &Plan, say: impl Fn(String)) -> Result<Outcome, Ha
     let mut outcome = judge(plan, history, violations, faults, turns, backups_detected, states);
     (outcome.calm, outcome.logs) = (calm, logs);
     outcome.ineffective.extend(incomplete);
-    for (_, verdict) in outcome.verdicts.iter_mut().filter(|(one, _)| *one == Promise::R10) {
+    if let Some(verdict) = outcome.verdict_mut(Promise::R10) {
         *verdict = after.judge(&before, verdict.clone());
     }
-    let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R2);
-    if let Some(((_, verdict), probe_verdict)) = promise.zip(probe_verdict) {
+    if let Some((verdict, probe_verdict)) = outcome.verdict_mut(Promise::R2).zip(probe_verdict) {
         *verdict = verdict.clone().and(probe_verdict);
     }
-    let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R3);
-    if let Some((_, verdict)) = promise.filter(|_| !folders.is_empty()) {
+    if let Some(verdict) = outcome.verdict_mut(Promise::R3).filter(|_| !folders.is_empty()) {
         *verdict = folders::check::judge(&folders, verdict.clone());
     }
-    let promise = outcome.verdicts.iter_mut().find(|(promise, _)| *promise == Promise::R17);
-    if let Some(((_, verdict), locks)) = promise.zip(locks) {
-        let outages: Vec<_> = outcome.faults.iter().map(FaultRecord::outage).collect();
+    let outages: Vec<_> = outcome.faults.iter().map(FaultRecord::outage).collect();
+    if let Some((verdict, locks)) = outcome.verdict_mut(Promise::R17).zip(locks) {
         *verdict = locks.judge(&outages, plan.slack);
     }
-    if let Some((_, verdict)) = outcome.verdicts.iter_mut().find(|(it, _)| *it == Promise::R23) {
+    if let Some(verdict) = outcome.verdict_mut(Promise::R23) {
         *verdict = failover;
     }
     let per_minute = f64::from(plan.scenario.ranch.snapshots_per_minute);

@@ -20,10 +20,11 @@ mod worker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use ranch_proto::limit::Limit;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -173,7 +174,7 @@ impl Shared {
         let acked = operations.iter().filter(|one| matches!(one.outcome, Outcome::Acked { .. }));
         self.acked.fetch_add(acked.clone().count() as u64, Relaxed);
         if let Some(at_us) = acked.filter_map(|one| one.returned_us).max() {
-            let mut last = self.last_acked_us.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last = self.last_acked_us.lock();
             let last = last.entry(tenant.to_owned()).or_default();
             *last = at_us.max(*last);
         }
@@ -202,7 +203,7 @@ impl RunningWorkload {
     /// Whether a write of each tenant has been acknowledged since a time of the history's clock.
     #[must_use]
     pub fn has_served_all_since(&self, since_us: u64) -> bool {
-        let last = self.shared.last_acked_us.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.shared.last_acked_us.lock();
         let mut tenants = self.workload.tenants.iter();
         tenants.all(|(tenant, _)| last.get(tenant).is_some_and(|&at_us| at_us >= since_us))
     }

@@ -9,11 +9,12 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fs, io};
 
 use fastrand::Rng;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -77,7 +78,7 @@ impl Backlogs {
             }
         }
         let connections: Vec<_> =
-            lock(&ranch.node_relays().connections).iter().filter_map(Weak::upgrade).collect();
+            ranch.node_relays().connections.lock().iter().filter_map(Weak::upgrade).collect();
         let now = Instant::now();
         let mut after = |[low, high]: [u64; 2]| now + Duration::from_millis(rng.u64(low..=high));
         let outbound_start = after(spec.delay_ms);
@@ -90,8 +91,8 @@ impl Backlogs {
             } else {
                 continue;
             };
-            *lock(&inbound.stall) = Some(now..after(spec.hold_ms));
-            *lock(&outbound.stall) = Some(outbound_start..after(spec.hold_ms));
+            *inbound.stall.lock() = Some(now..after(spec.hold_ms));
+            *outbound.stall.lock() = Some(outbound_start..after(spec.hold_ms));
         }
         Ok(Self { connections, end: now + Duration::from_millis(spec.hold_ms[1]) })
     }
@@ -122,7 +123,7 @@ async fn accept(listener: TcpListener, node: u32, bind: SocketAddr, all: Arc<Con
     let mut tasks = JoinSet::new();
     while let Ok((caller, from)) = listener.accept().await {
         let connection = Connection { caller_port: from.port(), node, ..Connection::default() };
-        let (connection, mut all) = (Arc::new(connection), lock(&all));
+        let (connection, mut all) = (Arc::new(connection), all.lock());
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&connection));
         tasks.spawn(connection.serve(caller, bind));
@@ -145,7 +146,7 @@ impl Direction {
     async fn forward(&self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
         let mut buffer = vec![0; READ_BYTES_MAX];
         while let length @ 1.. = from.read(&mut buffer).await? {
-            let stall = lock(&self.stall).clone();
+            let stall = self.stall.lock().clone();
             if let Some(stall) = stall.filter(|stall| stall.contains(&Instant::now())) {
                 self.backlogs.fetch_add(1, Relaxed);
                 sleep_until(stall.end).await;
@@ -168,8 +169,4 @@ fn local_ports(pid: u32) -> io::Result<Vec<u16>> {
         files.contains(&PathBuf::from(format!("socket:[{inode}]"))).then_some(port)
     };
     Ok(fs::read_to_string("/proc/net/tcp")?.lines().filter_map(own_port).collect())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::process::Command;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use crate::ranch::Ranch;
 
@@ -16,27 +16,22 @@ const PAUSE: Duration = Duration::from_secs(3);
 pub struct Rotation {
     /// Number of certificate reloads before the fault.
     before: usize,
-    task: JoinHandle<()>,
+    _task: JoinSet<()>,
 }
 
 impl Rotation {
     #[must_use]
     pub fn begin(ranch: &Ranch) -> Self {
         let (binary, config) = (ranch.binary().to_owned(), ranch.config().to_owned());
-        let task = tokio::spawn(rotate(binary, config));
-        Self { before: ranch.certificate_reloads(), task }
+        let mut task = JoinSet::new();
+        task.spawn(rotate(binary, config));
+        Self { before: ranch.certificate_reloads(), _task: task }
     }
 
     /// Ends the rotations, and returns how often a process loaded new certificates.
     #[must_use]
     pub fn heal(self, ranch: &Ranch) -> u64 {
         ranch.certificate_reloads().saturating_sub(self.before) as u64
-    }
-}
-
-impl Drop for Rotation {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use http::Method;
-use tokio::task::JoinHandle;
+use serde_json::json;
+use tokio::task::JoinSet;
 
 use crate::client::Client;
 use crate::cluster::{Cluster, Shard};
@@ -22,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub struct TransferStorm {
     granted: Arc<AtomicU64>,
-    task: JoinHandle<()>,
+    _task: JoinSet<()>,
 }
 
 impl TransferStorm {
@@ -30,20 +31,15 @@ impl TransferStorm {
     pub fn begin(ranch: &Ranch, rng: &mut Rng) -> Self {
         let granted = Arc::new(AtomicU64::new(0));
         let client = ranch.client(Some(ADMIN_KEY)).with_limit(RESPONSE_TIMEOUT);
-        let task = tokio::spawn(transfer_repeatedly(client, rng.fork(), Arc::clone(&granted)));
-        Self { granted, task }
+        let mut task = JoinSet::new();
+        task.spawn(transfer_repeatedly(client, rng.fork(), Arc::clone(&granted)));
+        Self { granted, _task: task }
     }
 
     /// Ends the transfers, and returns the number of accepted requests.
     #[must_use]
     pub fn heal(self) -> u64 {
         self.granted.load(Relaxed)
-    }
-}
-
-impl Drop for TransferStorm {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 
@@ -62,10 +58,7 @@ async fn request_transfer(client: &mut Client, rng: &mut Rng) -> Result<bool, Ha
     let cluster = Cluster::ask(client).await?;
     let Some((shard, to)) = choose(&cluster, rng) else { return Ok(false) };
     let target = format!("/api/v2/admin/cluster/shards/{shard}/transfer");
-    let json = [("content-type", "application/json")];
-    let body = serde_json::json!({ "to": to }).to_string();
-    let answer = client.send(Method::POST, &target, &json, body).await?;
-    Ok((200..300).contains(&answer.status))
+    Ok(client.send_json(Method::POST, &target, &json!({ "to": to })).await?.is_success())
 }
 
 /// Chooses a shard with a leader, and another of its nodes.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use http::Method;
+use serde_json::json;
 
 use super::{ADMIN_KEY, Ranch, START_LIMIT};
 use crate::cluster::Cluster;
@@ -68,11 +69,10 @@ impl Ranch {
     pub async fn remove(&mut self, id: u32) -> Result<(), HarnessError> {
         let target = format!("/api/v2/admin/cluster/nodes/{id}/remove");
         let mut client = self.client(Some(ADMIN_KEY)).with_limit(RESPONSE_TIMEOUT);
-        let json = [("content-type", "application/json")];
         let mut unanswered = false;
         until(&format!("node {id} to be removed"), REMOVE_TIMEOUT, async || {
-            match client.send(Method::POST, &target, &json, "{}").await {
-                Ok(answer) if (200..300).contains(&answer.status) => Some(()),
+            match client.send_json(Method::POST, &target, &json!({})).await {
+                Ok(answer) if answer.is_success() => Some(()),
                 // An earlier request may have succeeded without an answer.
                 Ok(answer) => (unanswered && answer.status == NOT_FOUND).then_some(()),
                 Err(_) => {

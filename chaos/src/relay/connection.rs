@@ -2,10 +2,11 @@
 //! respond before a request has ended. Clients must not pipeline requests.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -73,7 +74,7 @@ impl Connection {
             if let Fault::Latency(delay) = fault {
                 tokio::time::sleep(delay).await;
             }
-            *self.pending.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault.clone());
+            *self.pending.lock() = Some(fault.clone());
             self.send(Direction::ToServer, &mut server, head.text.as_bytes()).await?;
             if let Fault::CutRequest(bytes) = fault {
                 self.shared.hit();
@@ -173,7 +174,7 @@ impl Connection {
                 return Ok(End::Closed);
             }
             let piece = &mut buffer[..length];
-            let begun = self.pending.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let begun = self.pending.lock().take();
             if let Some(fault) = begun {
                 left = u64::MAX;
                 if let Some(end) = self.hold_response(&fault).await {

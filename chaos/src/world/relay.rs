@@ -9,9 +9,10 @@
 mod links;
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use rustix::process::setpriority_process;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
@@ -58,12 +59,6 @@ struct Shared {
     changed: Notify,
 }
 
-impl Shared {
-    fn links(&self) -> MutexGuard<'_, Links> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Relay {
     /// Whether this machine supports it.
     #[must_use]
@@ -104,23 +99,23 @@ impl Relay {
 
     /// Slows links in both directions, as part of the fault with this number.
     pub fn slow(&self, fault: usize, pairs: &[(Ipv4Addr, Ipv4Addr)], slowness: Slowness) {
-        self.shared.links().slow(fault, pairs, slowness);
+        self.shared.links.lock().slow(fault, pairs, slowness);
     }
 
     /// Limits the rate at which a machine sends on all its slow links together.
     pub fn limit_uplink(&self, machine: Ipv4Addr, bytes_per_s: u64) {
-        self.shared.links().limit_uplink(machine, bytes_per_s);
+        self.shared.links.lock().limit_uplink(machine, bytes_per_s);
     }
 
     /// The bytes that the limited uplink of a machine has carried.
     #[must_use]
     pub fn sent_bytes(&self, machine: Ipv4Addr) -> u64 {
-        self.shared.links().sent_bytes(machine)
+        self.shared.links.lock().sent_bytes(machine)
     }
 
     /// Ends a fault. Returns the number of packets that it delayed.
     pub fn heal(&self, fault: usize) -> u64 {
-        let delayed = self.shared.links().heal(fault);
+        let delayed = self.shared.links.lock().heal(fault);
         self.shared.changed.notify_one();
         delayed
     }
@@ -138,7 +133,7 @@ impl Drop for OwnThread {
 async fn relay(device: Tun, shared: Arc<Shared>) {
     let mut packet = [0; PACKET_MAX];
     loop {
-        let next = shared.links().next_due();
+        let next = shared.links.lock().next_due();
         let due = async {
             match next {
                 Some(at) => tokio::time::sleep_until(at.into()).await,
@@ -148,13 +143,13 @@ async fn relay(device: Tun, shared: Arc<Shared>) {
         tokio::select! {
             read = device.recv(&mut packet) => {
                 let Ok(length) = read else { return };
-                shared.links().admit(Instant::now(), &packet[..length]);
+                shared.links.lock().admit(Instant::now(), &packet[..length]);
             }
             () = due => {}
             () = shared.changed.notified() => {}
         }
         loop {
-            let Some(ready) = shared.links().pop_due(Instant::now()) else { break };
+            let Some(ready) = shared.links.lock().pop_due(Instant::now()) else { break };
             // A packet that cannot be delivered is lost, as in any network.
             let _ = device.send(&ready).await;
         }

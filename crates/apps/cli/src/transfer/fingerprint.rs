@@ -14,12 +14,7 @@ use super::payload::IN_MEMORY_BYTES_MAX;
 #[derive(Clone, Debug)]
 pub enum Fingerprint {
     Small(Bytes),
-    /// Only [old records](crate::compat::has_old_digest) need the digest.
-    Large {
-        size: u64,
-        hash: String,
-        digest: Option<Digest>,
-    },
+    Large { size: u64, hash: String, digest: Option<Digest> },
 }
 
 impl PartialEq for Fingerprint {

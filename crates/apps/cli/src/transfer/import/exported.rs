@@ -19,7 +19,6 @@ use super::source::{Source, SourceFormat};
 use crate::compat;
 use crate::error::CliError;
 use crate::transfer::export_record::{self, Record};
-use crate::transfer::fingerprint::Fingerprint;
 use crate::transfer::text_folder::Scope;
 
 /// Scrolls that are read at the same time, to check them before their deletion.
