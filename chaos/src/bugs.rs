@@ -99,7 +99,6 @@ pub enum Catcher {
 
 impl Catcher {
     /// The layer of tests to which the catcher belongs.
-    #[must_use]
     pub fn layer(&self) -> &'static str {
         match self {
             Self::Test { .. } => "test",
@@ -160,9 +159,6 @@ impl fmt::Display for CatchOutcome {
 }
 
 /// Reads all seeded bugs of a checkout, sorted by name.
-///
-/// # Errors
-/// When the directory cannot be read, or a manifest is invalid.
 pub fn bank(checkout: &Path) -> Result<Vec<Bug>, HarnessError> {
     let dir = checkout.join(BANK);
     let reading = || format!("reading {}", dir.display());
@@ -179,9 +175,6 @@ pub fn bank(checkout: &Path) -> Result<Vec<Bug>, HarnessError> {
 
 /// Runs the catchers, up to `jobs` concurrently, and reports each outcome when it is known. With
 /// `has_control`, each catcher first runs once without a bug.
-///
-/// # Errors
-/// When a catcher cannot be started.
 pub fn catch_all(
     build: &Build,
     bugs: &[Bug],
@@ -227,7 +220,6 @@ impl Bug {
     }
 
     /// This bug with the simulation as its catcher, if the manifest says that it catches the bug.
-    #[must_use]
     pub fn in_simulation(&self) -> Option<Self> {
         let Simulation { seeds, says } = self.manifest.simulation.clone()?;
         let catcher = Catcher::Simulation { seeds };
@@ -237,7 +229,6 @@ impl Bug {
     }
 
     /// This bug once for each layer that catches it, with that layer as its catcher.
-    #[must_use]
     pub fn in_each_layer(&self) -> Vec<Self> {
         let in_model = self.manifest.model.as_ref().map(|&Model { seeds }| {
             let (within_s, says) = (MODEL_TIMEOUT.as_secs(), MODEL_SAYS.to_owned());
@@ -249,7 +240,6 @@ impl Bug {
     }
 
     /// Whether `asked` is the name or the number of this bug.
-    #[must_use]
     pub fn is(&self, asked: &str) -> bool {
         let number = self.name.split('-').next().unwrap_or_default();
         asked == self.name || asked == number

@@ -32,35 +32,22 @@ const ESCAPED: &AsciiSet =
 pub enum ClientError {
     /// No connection could be made, so nothing was sent.
     #[error("{addr} cannot be reached: {detail}")]
-    NotSent {
-        /// The address tried.
-        addr: SocketAddr,
-        /// What failed.
-        detail: String,
-    },
+    NotSent { addr: SocketAddr, detail: String },
     /// The request was sent, completely or partly, but no complete answer came.
     #[error("{addr} gave no answer: {detail}")]
-    Unanswered {
-        /// The address asked.
-        addr: SocketAddr,
-        /// What failed.
-        detail: String,
-    },
+    Unanswered { addr: SocketAddr, detail: String },
 }
 
 /// A complete answer.
 #[derive(Clone, Debug)]
 pub struct Response {
-    /// The HTTP status.
     pub status: u16,
-    /// The header fields.
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
 impl Response {
     /// The body as text, with invalid UTF-8 replaced.
-    #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -69,7 +56,6 @@ impl Response {
     ///
     /// # Panics
     /// If it is not JSON.
-    #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
@@ -96,19 +82,16 @@ impl Response {
     }
 
     /// A header field; empty if absent or not printable.
-    #[must_use]
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
     /// The revision of a write, from `X-Ranch-Revision`.
-    #[must_use]
     pub fn revision(&self) -> Option<u64> {
         self.header("x-ranch-revision").parse().ok()
     }
 
     /// The revision of a scroll, from `ETag`.
-    #[must_use]
     pub fn etag(&self) -> Option<u64> {
         self.header("etag").trim_matches('"').parse().ok()
     }
@@ -125,13 +108,11 @@ pub struct Client {
 
 impl Client {
     /// A client that sends `key`, if any, with each request.
-    #[must_use]
     pub fn new(addr: SocketAddr, key: Option<&str>) -> Self {
         Self::at(&addr.into(), key)
     }
 
     /// Like [`Self::new`], for a router that may use TLS or a path prefix.
-    #[must_use]
     pub fn at(router: &Endpoint, key: Option<&str>) -> Self {
         let key = key.map(|key| format!("Bearer {key}"));
         Self { router: router.clone(), key, limit: Duration::from_secs(20), link: None }
@@ -302,19 +283,16 @@ impl Client {
 }
 
 /// Escapes text for a path or a query value.
-#[must_use]
 pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// Path and query of an SQ endpoint.
-#[must_use]
 pub fn endpoint(verb: &str, phext: &str, at: &str) -> String {
     format!("/api/v2/{verb}?p={}&c={}", escape(phext), escape(at))
 }
 
 /// Path and query of a REST endpoint.
-#[must_use]
 pub fn resource(verb: &str, phext: &str, at: &str) -> String {
     format!("/api/v2/{verb}/{}?p={}", escape(at), escape(phext))
 }

@@ -31,15 +31,11 @@ const META_VOTERS_MAX: usize = 5;
 
 impl Cluster {
     /// Requests the state; `client` must send the admin key.
-    ///
-    /// # Errors
-    /// When there is no valid answer.
     pub async fn ask(client: &mut Client) -> Result<Self, HarnessError> {
         client.get(TARGET).await?.parse(TARGET)
     }
 
     /// Whether every node answers, and all replicas have caught up.
-    #[must_use]
     pub fn is_healthy(&self) -> bool {
         self.nodes.iter().all(|node| node.state != "down")
             && self.shards.iter().all(|shard| shard.lag == Some(0))
@@ -47,7 +43,6 @@ impl Cluster {
 
     /// Whether the meta group has all its voters in a cluster with this number of nodes. The group
     /// begins with one voter, and does not survive its loss until then.
-    #[must_use]
     pub fn has_meta_voters(&self, nodes: usize) -> bool {
         // With more voters, one zone might have too many of them.
         let is_spread = self.survives_each_zone() == Some(true);
@@ -58,38 +53,32 @@ impl Cluster {
     }
 
     /// Whether every group survives the loss of any zone; `None` with fewer than three zones.
-    #[must_use]
     pub fn survives_each_zone(&self) -> Option<bool> {
         let Tolerance { zones, critical_zones, .. } = self.tolerance.as_ref()?;
         (zones.len() + critical_zones.len() >= 3).then_some(critical_zones.is_empty())
     }
 
     /// Whether a replaced node is back, but must still wait for its replicas and its vote.
-    #[must_use]
     pub fn has_returning_node(&self) -> bool {
         self.healing.iter().flat_map(|it| &it.nodes).any(|node| node.step == "returning")
     }
 
     /// Whether the check with this code fails.
-    #[must_use]
     pub fn fails(&self, code: &str) -> bool {
         self.checks.iter().any(|finding| finding.code == code)
     }
 
     /// Whether no tenant is moving, and none is waiting to move to an added shard.
-    #[must_use]
     pub fn is_grown(&self) -> bool {
         self.growth.is_none() && self.tenant_moves.is_empty()
     }
 
     /// Number of shards of which a node has a replica.
-    #[must_use]
     pub fn replicas_on(&self, node: u32) -> usize {
         self.shards.iter().filter(|shard| shard.replicas.contains(&node)).count()
     }
 
     /// Whether exactly these nodes are members, each shard has its replicas, and none is moving.
-    #[must_use]
     pub fn is_complete_on(&self, members: &[u32], replicas: usize) -> bool {
         let there: Vec<u32> = self.nodes.iter().map(|node| node.id).collect();
         let replicas = replicas.min(members.len());
@@ -98,7 +87,6 @@ impl Cluster {
     }
 
     /// As [`Self::is_complete_on`], and the numbers of replicas per node differ by at most one.
-    #[must_use]
     pub fn is_settled_on(&self, members: &[u32], replicas: usize) -> bool {
         let shares = members.iter().map(|member| self.replicas_on(*member));
         let spread = shares.clone().max().unwrap_or(0) - shares.min().unwrap_or(0);
@@ -107,7 +95,6 @@ impl Cluster {
 
     /// Whether only these nodes have replicas and votes, each shard has `replicas` of both, and the
     /// meta group survives a failure.
-    #[must_use]
     pub fn is_redundant_on(&self, living: &[u32], replicas: usize) -> bool {
         let lives = |voter: &String| living.iter().any(|id| voter.starts_with(&format!("{id}.")));
         let has_voters = |group: &Shard, count: usize| {
@@ -123,14 +110,12 @@ impl Cluster {
     }
 
     /// The shard of a tenant.
-    #[must_use]
     pub fn shard_of(&self, tenant: &str) -> Option<&Shard> {
         let shard = self.tenants.iter().find(|found| found.id == tenant)?.shard;
         self.shards.iter().find(|found| found.id == shard)
     }
 
     /// The node that leads a tenant's shard.
-    #[must_use]
     pub fn leader_of(&self, tenant: &str) -> Option<u32> {
         self.shard_of(tenant)?.leader
     }

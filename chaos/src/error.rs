@@ -18,7 +18,6 @@ pub enum HarnessError {
     Io {
         /// The operation and its object.
         doing: String,
-        /// The cause.
         source: io::Error,
     },
     /// The data directory is in memory, so tests of durability would prove nothing.
@@ -29,27 +28,16 @@ pub enum HarnessError {
     },
     /// No port in the range of the harness is free.
     #[error("no free port found between {low} and {high}")]
-    NoPort {
-        /// First port of the range.
-        low: u16,
-        /// Last port of the range.
-        high: u16,
-    },
+    NoPort { low: u16, high: u16 },
     /// The process does not exist or is not running.
     #[error("{name} is not running")]
     NotRunning { name: String },
     /// A condition did not become true in time.
     #[error("after {limit:?} still waiting for {what}")]
-    TimedOut {
-        /// The condition.
-        what: String,
-        /// The time limit.
-        limit: Duration,
-    },
+    TimedOut { what: String, limit: Duration },
     /// A tool is missing or failed.
     #[error("{tool}: {reason}")]
     Tool {
-        /// Its name.
         tool: String,
         /// Its error message, or the remedy.
         reason: String,
@@ -59,10 +47,7 @@ pub enum HarnessError {
         "the scenario needs namespaces of its own ({reason}): run it as root, or allow user \
          namespaces"
     )]
-    NoWorld {
-        /// The cause.
-        reason: String,
-    },
+    NoWorld { reason: String },
     /// The run was interrupted by Ctrl-C.
     #[error("interrupted; this run has no result")]
     Interrupted,
@@ -86,9 +71,7 @@ pub enum HarnessError {
     /// A request of the harness itself got an unexpected answer.
     #[error("{asked} was answered {status}: {body}")]
     UnexpectedResponse {
-        /// The request.
         asked: String,
-        /// The HTTP status.
         status: u16,
         /// The body, or why it could not be read.
         body: String,

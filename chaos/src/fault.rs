@@ -198,7 +198,6 @@ pub enum Target {
 
 impl FaultKind {
     /// What it requires.
-    #[must_use]
     pub fn need(self) -> Option<Need> {
         match self {
             Self::Kill
@@ -237,7 +236,6 @@ impl FaultKind {
     }
 
     /// Whether its nodes cannot serve during the fault. At most a minority may be down at a time.
-    #[must_use]
     pub fn takes_down(self) -> bool {
         !matches!(
             self,
@@ -255,27 +253,23 @@ impl FaultKind {
     }
 
     /// Whether it changes the members of the ranch or the placement of replicas.
-    #[must_use]
     pub fn changes_members(self) -> bool {
         matches!(self, Self::Join | Self::Leave | Self::Replace | Self::LongDead)
     }
 
     /// Whether the nodes must have host names.
-    #[must_use]
     pub fn needs_names(self) -> bool {
         matches!(self, Self::DnsDown | Self::AddressChange)
     }
 
     /// Whether the majority depends on a single node during the fault, so that no other node may be
     /// down.
-    #[must_use]
     pub fn splits(self) -> bool {
         matches!(self, Self::Bridge | Self::Star)
     }
 
     /// Whether healing one of the two faults would also end the other. Two faults that take nodes
     /// down never affect the same node.
-    #[must_use]
     pub fn clashes(self, other: Self) -> bool {
         let both = |need| self.need() == Some(need) && other.need() == Some(need);
         // Healing a slow disk thaws its file system, which would also end a stall.
@@ -290,7 +284,6 @@ impl FaultKind {
     }
 
     /// The promised maximum outage if this fault affects a minority (R6).
-    #[must_use]
     pub fn outage_max(self) -> Option<Duration> {
         let ms = match self {
             Self::Kill | Self::Replace | Self::LongDead | Self::DnsDown => 1_000,
@@ -312,7 +305,6 @@ impl FaultKind {
 /// A fault to inject.
 #[derive(Clone, Copy, Debug)]
 pub struct Injection<'a> {
-    /// Its parameters.
     pub spec: &'a FaultSpec,
     /// The affected nodes.
     pub nodes: &'a [u32],
@@ -351,9 +343,6 @@ pub enum ActiveFault {
 
 impl ActiveFault {
     /// Injects the fault.
-    ///
-    /// # Errors
-    /// When a process or tool fails.
     pub async fn begin(
         injection: Injection<'_>,
         ranch: &mut Ranch,

@@ -25,7 +25,6 @@ const FILES_GROWTH_MAX: u64 = 256;
 
 impl Footprint {
     /// Measures these processes; those that have ended are ignored.
-    #[must_use]
     pub fn of(pids: impl IntoIterator<Item = u32>) -> Self {
         let all = pids.into_iter().filter_map(Self::of_one);
         all.fold(Self::default(), |largest, one| Self {
@@ -43,7 +42,6 @@ impl Footprint {
     }
 
     /// Describes the growth since `before` that exceeds these limits.
-    #[must_use]
     pub fn leaks_since(&self, before: &Self) -> Vec<String> {
         let grown = [
             ("KiB of memory", before.memory_kib, self.memory_kib, MEMORY_GROWTH_MAX_KIB, 2),
@@ -61,7 +59,6 @@ impl Footprint {
 
     /// Combines the verdict on R10 with the leaks since `before`, which was measured before the
     /// faults.
-    #[must_use]
     pub fn judge(&self, before: &Self, verdict: Verdict) -> Verdict {
         let leaks = self.leaks_since(before);
         match verdict {

@@ -23,13 +23,11 @@ pub struct Operation {
     pub tenant: String,
     /// The scroll, unique within the tenant.
     pub scroll: String,
-    /// The request.
     pub action: Action,
     /// When it was sent, in microseconds.
     pub invoked_us: u64,
     /// When its answer was complete, in microseconds; absent without an answer.
     pub returned_us: Option<u64>,
-    /// The result.
     pub outcome: Outcome,
     /// The batch that contained it, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -59,7 +57,6 @@ impl Operation {
 
     /// Whether a valid request failed. Refusals that follow from stored data or from limits
     /// are not failures.
-    #[must_use]
     pub fn has_failed(&self) -> bool {
         match self.outcome {
             Outcome::Refused { status } => {
@@ -137,7 +134,6 @@ pub enum Action {
 
 impl Action {
     /// The unique token that it carries.
-    #[must_use]
     pub fn token(&self) -> Option<&str> {
         match self {
             Self::Write(token)
@@ -149,31 +145,26 @@ impl Action {
     }
 
     /// Whether it changes the scroll.
-    #[must_use]
     pub fn is_write(&self) -> bool {
         matches!(self, Self::Write(_) | Self::Append(_) | Self::Swap { .. } | Self::Delete)
     }
 
     /// Whether it removes the previous content.
-    #[must_use]
     pub fn replaces(&self) -> bool {
         matches!(self, Self::Write(_) | Self::Swap { .. } | Self::Delete)
     }
 
     /// Whether it concerns a scroll that can exist.
-    #[must_use]
     pub fn is_about_a_scroll(&self) -> bool {
         !matches!(self, Self::Malformed(_) | Self::Measure | Self::Search(_) | Self::Watch)
     }
 
     /// Whether it belongs to a watcher. Such operations take as long as the watcher wants to wait.
-    #[must_use]
     pub fn is_watching(&self) -> bool {
         matches!(self, Self::Watch | Self::Event)
     }
 
     /// Whether its answer may show an earlier state of the scroll.
-    #[must_use]
     pub fn may_show_the_past(&self) -> bool {
         matches!(self, Self::StaleRead | Self::PastRead { .. } | Self::Event)
     }
@@ -217,10 +208,7 @@ pub enum Outcome {
     /// The results of a search.
     Found { scrolls: Vec<FoundScroll>, complete: bool },
     /// The ranch answered that it did nothing.
-    Refused {
-        /// The HTTP status.
-        status: u16,
-    },
+    Refused { status: u16 },
     /// No answer came, or the answer says that the outcome is unknown.
     Unknown {
         /// The HTTP status, if there was an answer.
@@ -238,9 +226,6 @@ pub struct FoundScroll {
 }
 
 /// Writes a history, one operation per line.
-///
-/// # Errors
-/// When the file cannot be written.
 pub fn save(path: &Path, history: &[Operation]) -> Result<(), HarnessError> {
     let write = || -> std::io::Result<()> {
         let mut file = BufWriter::new(File::create(path)?);
@@ -272,7 +257,6 @@ pub fn load(path: &Path) -> Result<Vec<Operation>, HarnessError> {
 
 /// The longest time between two consecutive acknowledged writes of all clients, which is how long
 /// service was interrupted.
-#[must_use]
 pub fn longest_write_gap(history: &[Operation]) -> Duration {
     let mut instants: Vec<u64> = history
         .iter()

@@ -35,7 +35,6 @@ pub struct Layout {
     pub nodes: u32,
     /// Number of machines that may join later. `ranch.toml` does not list them.
     pub spare: u32,
-    /// Number of shards.
     pub shards: u32,
     /// Number of replicas per shard.
     pub replicas: u32,
@@ -135,7 +134,6 @@ pub struct Deployment {
     pub disks: Vec<Disk>,
     /// The directory that contains everything; removed with this value.
     pub dir: TempDir,
-    /// The configuration file.
     pub config: PathBuf,
     /// The address of the router.
     pub router: SocketAddr,
@@ -180,9 +178,6 @@ impl Layout {
 
     /// As [`Self::prepare`], but enables TLS if [`TLS`] asks for it, and creates certificates for
     /// all nodes if TLS is enabled. `binary` is the `ranch` that creates them.
-    ///
-    /// # Errors
-    /// As [`Self::prepare`], or when certificates cannot be created.
     pub fn prepare_with_certs(&self, binary: &Path) -> Result<Deployment, HarnessError> {
         let asked = std::env::var_os(TLS).is_some_and(|value| value == "1");
         let tls = self.tls || (asked && !self.plain);
@@ -201,7 +196,6 @@ impl Layout {
     }
 
     /// Number of all machines, including those that may join later.
-    #[must_use]
     pub fn machines(&self) -> u32 {
         self.nodes + self.spare
     }
@@ -315,9 +309,6 @@ fn refuse_memory(path: &Path) -> Result<(), HarnessError> {
 
 /// Finds free loopback ports, and reserves them until this process ends. So no other harness takes
 /// the port of a node that is stopped or has not started yet.
-///
-/// # Errors
-/// When the range has too few free ports.
 pub fn free_ports(count: usize) -> Result<Vec<SocketAddr>, HarnessError> {
     let is_released = std::env::var_os("RANCH_RELEASED_DIR").is_some();
     let range = if is_released { RELEASED_PORTS } else { PORTS };

@@ -84,7 +84,6 @@ pub struct Turn {
 
 impl Neighbour {
     /// Length of a run, in turns.
-    #[must_use]
     pub fn turns(&self) -> u32 {
         1 + self.loads.len() as u32
     }

@@ -68,7 +68,6 @@ struct RunningFault {
 
 impl Nemesis {
     /// Faults with the target `leader` affect the leader of `tenant`.
-    #[must_use]
     pub fn new(ranch: Ranch, running: RunningWorkload, rng: Rng, tenant: String) -> Self {
         Self {
             ranch,
@@ -93,9 +92,6 @@ impl Nemesis {
     }
 
     /// Runs episodes until time is up or the ranch does not recover.
-    ///
-    /// # Errors
-    /// When the harness itself fails.
     pub async fn run(&mut self, plan: &Plan, say: impl Fn(String)) -> Result<(), HarnessError> {
         // A failing disk is expected to end processes; without such faults, an exit is an error.
         self.supervised = plan.scenario.needs(Need::Disks, plan.world);
@@ -403,7 +399,6 @@ fn pick(spec: &FaultSpec, all: &[u32], leader: Option<u32>, down: &BTreeSet<u32>
 
 /// Whether every node is up, every replica votes, and none is further behind than is normal under
 /// load.
-#[must_use]
 pub fn is_healthy(cluster: &Cluster) -> bool {
     let full = cluster.shards.iter().all(|shard| {
         shard.voters.len() == shard.replicas.len() && shard.lag.is_some_and(|lag| lag <= LAG_MAX)

@@ -38,7 +38,6 @@ struct Slot {
 }
 
 /// Draws a run as an SVG picture. A node that is not in `nodes` is named after its id.
-#[must_use]
 pub fn svg(title: &str, history: &[Operation], faults: &[FaultRecord], nodes: &[Node]) -> String {
     let slots = slots(history);
     let scale = Scale { slots: slots.len().max(1) as f64 };

@@ -71,7 +71,6 @@ impl Probes {
     }
 
     /// Stops the probes, and returns what they found.
-    #[must_use]
     pub fn finish(self) -> Verdict {
         self.shared.findings.lock().verdict()
     }

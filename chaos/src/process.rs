@@ -28,7 +28,6 @@ pub struct Recipe {
     /// Command that runs the program, such as `nsenter`; may be empty.
     pub wrapper: Vec<String>,
     pub program: PathBuf,
-    /// Its arguments.
     pub args: Vec<OsString>,
     /// Additional environment variables.
     pub env: Vec<(String, String)>,
@@ -69,7 +68,6 @@ pub struct Process {
 
 impl Process {
     /// Describes a process without starting it.
-    #[must_use]
     pub fn new(recipe: Recipe, reaper: Arc<Reaper>) -> Self {
         let (child, started, status, cgroup) = (None, None, None, None);
         Self { recipe, child, started, wanted: false, starts: 0, status, reaper, cgroup }
@@ -95,9 +93,6 @@ impl Process {
     }
 
     /// Starts it unless it is running.
-    ///
-    /// # Errors
-    /// When the log cannot be opened or the program cannot be started.
     pub fn start(&mut self) -> Result<(), HarnessError> {
         if self.is_running() {
             return Ok(());
@@ -125,7 +120,6 @@ impl Process {
     }
 
     /// Its name in the harness.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.recipe.name
     }
@@ -136,13 +130,11 @@ impl Process {
     }
 
     /// How often it has been started.
-    #[must_use]
     pub fn starts(&self) -> u64 {
         self.starts
     }
 
     /// The program it runs.
-    #[must_use]
     pub fn program(&self) -> &Path {
         &self.recipe.program
     }
@@ -153,19 +145,16 @@ impl Process {
     }
 
     /// Exit code of its last run; `None` while it runs, or if it was killed.
-    #[must_use]
     pub fn last_status(&self) -> Option<i32> {
         self.status?.code()
     }
 
     /// The process id while it runs.
-    #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
     /// Time since its last start.
-    #[must_use]
     pub fn age(&self) -> Option<Duration> {
         self.started.map(|started| started.elapsed())
     }
@@ -176,9 +165,6 @@ impl Process {
     }
 
     /// Ends it with SIGKILL and waits until it is gone.
-    ///
-    /// # Errors
-    /// When it is not running.
     pub fn kill(&mut self) -> Result<(), HarnessError> {
         self.wanted = false;
         self.signal(Signal::KILL)?;
@@ -190,9 +176,6 @@ impl Process {
     }
 
     /// Ends it with SIGTERM and waits for its exit.
-    ///
-    /// # Errors
-    /// When it is not running, or does not exit within `limit`.
     pub async fn stop(&mut self, limit: Duration) -> Result<ExitStatus, HarnessError> {
         self.wanted = false;
         self.signal(Signal::TERM)?;
@@ -200,18 +183,12 @@ impl Process {
     }
 
     /// Waits for it to exit by itself.
-    ///
-    /// # Errors
-    /// When it does not exit within `limit`.
     pub async fn wait_exit(&mut self, limit: Duration) -> Result<ExitStatus, HarnessError> {
         let what = format!("{} to exit", self.recipe.name);
         until(&what, limit, async || self.exited()).await
     }
 
     /// Pauses it with SIGSTOP, as in a long pause of the machine.
-    ///
-    /// # Errors
-    /// When it is not running.
     #[expect(clippy::disallowed_methods, reason = "the wait is brief, and callers are synchronous")]
     pub fn pause(&self) -> Result<(), HarnessError> {
         self.signal(Signal::STOP)?;
@@ -226,20 +203,15 @@ impl Process {
     }
 
     /// Resumes it after [`Self::pause`].
-    ///
-    /// # Errors
-    /// When it is not running.
     pub fn resume(&self) -> Result<(), HarnessError> {
         self.signal(Signal::CONT)
     }
 
-    #[must_use]
     pub fn log_path(&self) -> &Path {
         &self.recipe.log
     }
 
     /// The output of all its runs.
-    #[must_use]
     pub fn log(&self) -> String {
         fs::read(&self.recipe.log)
             .map_or_else(|_| String::new(), |bytes| String::from_utf8_lossy(&bytes).into_owned())

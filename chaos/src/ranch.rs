@@ -56,9 +56,6 @@ pub struct Ranch {
 
 impl Ranch {
     /// Creates the environment without starting a process. `binary` is the `ranch` to test.
-    ///
-    /// # Errors
-    /// When the environment cannot be created.
     pub fn prepare(binary: impl Into<PathBuf>, layout: &Layout) -> Result<Self, HarnessError> {
         let binary: PathBuf = binary.into();
         let network = layout.world.map(|_| Network::build(layout.machines())).transpose()?;
@@ -132,25 +129,18 @@ impl Ranch {
     }
 
     /// Starts the router and all member nodes, except those that are running.
-    ///
-    /// # Errors
-    /// When one of them cannot be started.
     pub fn start_all(&mut self) -> Result<(), HarnessError> {
         self.node_ids().into_iter().try_for_each(|id| self.node(id)?.start())?;
         self.router.start()
     }
 
     /// Restarts every node that ended unexpectedly, as a supervisor would.
-    ///
-    /// # Errors
-    /// When one of them cannot be started.
     pub fn revive(&mut self) -> Result<(), HarnessError> {
         self.nodes.values_mut().try_for_each(Process::revive)
     }
 
     /// How often nodes set their data aside and started empty for a reason that contains `because`,
     /// according to their logs.
-    #[must_use]
     pub fn restarted_empty(&self, because: &str) -> usize {
         let logs = self.nodes.values().map(Process::log);
         let such = |line: &&str| line.contains("comes back empty") && line.contains(because);
@@ -158,9 +148,6 @@ impl Ranch {
     }
 
     /// Kills all nodes at the same moment, but not the router.
-    ///
-    /// # Errors
-    /// When one of them was not running.
     pub fn kill_all_nodes(&mut self) -> Result<(), HarnessError> {
         // Pause all nodes first, so that none notices the death of another.
         let ids = self.node_ids();
@@ -169,9 +156,6 @@ impl Ranch {
     }
 
     /// The process of a node.
-    ///
-    /// # Errors
-    /// When there is no such node.
     pub fn node(&mut self, id: u32) -> Result<&mut Process, HarnessError> {
         let missing = HarnessError::NotRunning { name: format!("node {id}") };
         self.nodes.get_mut(&id).ok_or(missing)
@@ -183,53 +167,43 @@ impl Ranch {
     }
 
     /// Process ids of the running nodes.
-    #[must_use]
     pub fn node_pids(&self) -> Vec<u32> {
         self.nodes.values().filter_map(Process::pid).collect()
     }
 
     /// The binary under test.
-    #[must_use]
     pub fn binary(&self) -> &Path {
         &self.binary
     }
 
     /// The configuration file of all processes.
-    #[must_use]
     pub fn config(&self) -> &Path {
         &self.deployment.config
     }
 
     /// The directory of its certificates, if any.
-    #[must_use]
     pub fn certs(&self) -> Option<&Path> {
         self.deployment.certs.as_deref()
     }
 
     /// How often its processes loaded new certificates, according to their logs.
-    #[must_use]
     pub fn certificate_reloads(&self) -> usize {
         let logs = self.nodes.values().chain([&self.router]).map(Process::log);
         logs.map(|log| log.matches("loaded new certificates").count()).sum()
     }
 
     /// The directory that contains everything of this ranch.
-    #[must_use]
     pub fn dir(&self) -> &Path {
         self.deployment.dir.path()
     }
 
     /// The addresses and the data directory of a node.
-    ///
-    /// # Errors
-    /// When there is no such node.
     pub fn node_config(&self, id: u32) -> Result<&NodeConfig, HarnessError> {
         let found = self.deployment.nodes.iter().find(|node| node.id == id);
         found.ok_or_else(|| HarnessError::NotRunning { name: format!("node {id}") })
     }
 
     /// A node's own disk, if it has one.
-    #[must_use]
     pub fn disk(&self, id: u32) -> Option<&Disk> {
         self.deployment.disks.iter().find(|disk| disk.node == id)
     }
@@ -244,23 +218,18 @@ impl Ranch {
     }
 
     /// Number of snapshots that nodes sent, according to their logs.
-    #[must_use]
     pub fn snapshots_sent(&self) -> usize {
         let logs = self.nodes.values().map(Process::log);
         logs.map(|log| log.matches("sending a snapshot").count()).sum()
     }
 
     /// The logs of all processes, by name.
-    #[must_use]
     pub fn logs(&self) -> Vec<(String, String)> {
         let processes = self.nodes.values().chain([&self.router]);
         processes.map(|process| (process.name().to_owned(), process.log())).collect()
     }
 
     /// The relay that slows packets between the machines.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn relay(&self) -> Result<&Relay, HarnessError> {
         let reason = "there is no detour for packets".to_owned();
         self.relay.as_ref().ok_or(HarnessError::NoWorld { reason })
@@ -271,13 +240,11 @@ impl Ranch {
     }
 
     /// The address of the router.
-    #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.deployment.router
     }
 
     /// The router's address as a URL.
-    #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.addr())
     }
@@ -308,9 +275,6 @@ impl Ranch {
     }
 
     /// Adds a tenant and returns its key.
-    ///
-    /// # Errors
-    /// When the ranch refuses or does not answer as documented.
     pub async fn add_tenant(&self, id: &str) -> Result<String, HarnessError> {
         self.add_tenant_with(id, 1024.0, None).await
     }
@@ -337,9 +301,6 @@ impl Ranch {
     }
 
     /// Requests the state of the cluster.
-    ///
-    /// # Errors
-    /// When there is no valid answer.
     pub async fn cluster(&self) -> Result<Cluster, HarnessError> {
         Cluster::ask(&mut self.client(Some(ADMIN_KEY))).await
     }

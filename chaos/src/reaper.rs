@@ -69,9 +69,6 @@ pub struct Reaper {
 
 impl Reaper {
     /// Starts the shell in its own process group, so that Ctrl-C does not reach it.
-    ///
-    /// # Errors
-    /// When no shell can be started.
     pub fn start() -> Result<Self, HarnessError> {
         let mut shell = Command::new("sh")
             .args(["-c", SCRIPT])

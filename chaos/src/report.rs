@@ -14,7 +14,6 @@ use crate::states::States;
 use crate::verdict::{Verdict, isolation, latency};
 
 /// The verdict as text, with its figures and the command that repeats the run.
-#[must_use]
 pub fn text(plan: &Plan, outcome: &Outcome) -> String {
     let mut text = String::new();
     // Writing to a String cannot fail.
@@ -80,7 +79,6 @@ fn verdict_lines(verdicts: &[(Promise, Verdict)], slack: f64) -> String {
 }
 
 /// The command that repeats the plan.
-#[must_use]
 pub fn command(plan: &Plan) -> String {
     let minutes = plan.duration.as_secs_f64() / 60.0;
     let Plan { scenario, seed, slack, .. } = plan;
@@ -93,9 +91,6 @@ pub fn command(plan: &Plan) -> String {
 }
 
 /// Saves history, faults, picture, verdict and logs in a directory.
-///
-/// # Errors
-/// When a file cannot be written.
 pub fn save(dir: &Path, plan: &Plan, outcome: &Outcome) -> Result<(), HarnessError> {
     save_as(dir, &command(plan), &text(plan, outcome), outcome, &[])
 }

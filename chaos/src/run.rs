@@ -80,7 +80,6 @@ pub struct Outcome {
 impl Outcome {
     /// Whether the faults took effect, every promise was tested and held, and all replicas are
     /// identical.
-    #[must_use]
     pub fn is_good(&self) -> bool {
         let mut verdicts = self.verdicts.iter().map(|(_, verdict)| verdict).chain(&self.calm);
         let kept = verdicts.all(|verdict| matches!(verdict, Verdict::Kept(_)));

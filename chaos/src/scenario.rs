@@ -338,9 +338,6 @@ impl Scenario {
     }
 
     /// All built-in scenarios.
-    ///
-    /// # Errors
-    /// When one of them is invalid, which a test prevents.
     pub fn all() -> Result<Vec<Self>, HarnessError> {
         CATALOG.iter().map(|(name, text)| Self::parse(name, text)).collect()
     }
@@ -501,14 +498,12 @@ impl Scenario {
     }
 
     /// Whether any fault that this machine supports requires `need`.
-    #[must_use]
     pub fn needs(&self, need: Need, world: Option<World>) -> bool {
         let of = |fault: &FaultSpec| fault.kind.need() == Some(need);
         self.faults.iter().any(|fault| of(fault) && lacks(fault, world).is_none())
     }
 
     /// The faults that this machine does not support, each with the reason.
-    #[must_use]
     pub fn unsupported(&self, world: Option<World>) -> Vec<String> {
         let out = self.faults.iter().filter_map(|fault| Some((fault.kind, lacks(fault, world)?)));
         let mut out: Vec<_> = out.map(|(kind, why)| format!("{kind:?}: {why}")).collect();

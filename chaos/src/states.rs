@@ -40,9 +40,6 @@ pub struct Comparison {
 
 impl Comparison {
     /// Makes a ranch compare all replicas now; `client` must send the admin key.
-    ///
-    /// # Errors
-    /// When there is no valid answer.
     pub async fn ask(client: &mut Client) -> Result<Self, HarnessError> {
         client.call(Method::POST, TARGET).await?.parse(TARGET)
     }
@@ -53,7 +50,6 @@ impl Comparison {
 }
 
 /// Whether two replicas have different rows, whatever the verdict says.
-#[must_use]
 pub fn differs(group: &VerifiedShard) -> bool {
     let mut hashes = group.replicas.iter().filter_map(|one| one.hash.as_ref());
     let first = hashes.next();
@@ -61,7 +57,6 @@ pub fn differs(group: &VerifiedShard) -> bool {
 }
 
 /// Whether all replicas have the same hash at the same log entry.
-#[must_use]
 pub fn is_identical(group: &VerifiedShard) -> bool {
     let known = group.replicas.iter().all(|one| one.hash.is_some());
     let identical = group.verdict == Verdict::Identical && group.index.is_some() && !differs(group);
@@ -83,9 +78,6 @@ fn describe(group: &VerifiedShard) -> String {
 impl States {
     /// Compares all replicas until they are identical or differ. If the run has a supervisor, it
     /// restarts nodes that end.
-    ///
-    /// # Errors
-    /// When a node cannot be started.
     pub async fn compare(ranch: &mut Ranch, supervised: bool) -> Result<Self, HarnessError> {
         let mut client = ranch.client(Some(ADMIN_KEY)).with_limit(Duration::from_secs(30));
         let began = Instant::now();
@@ -121,7 +113,6 @@ impl States {
     }
 
     /// Evaluates an answer.
-    #[must_use]
     pub fn judge(comparison: &Comparison) -> Self {
         let wrong = comparison.groups().filter(|group| !is_identical(group));
         Self {

@@ -12,7 +12,6 @@ const STRAY_MAX: usize = 80;
 const FILLER: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789-";
 
 /// A token for a line of `bytes` bytes, or for the shortest line if that is longer.
-#[must_use]
 pub fn token(client: u32, number: u64, bytes: Option<u64>) -> String {
     match bytes {
         None => format!("{client}-{number}"),
@@ -21,7 +20,6 @@ pub fn token(client: u32, number: u64, bytes: Option<u64>) -> String {
 }
 
 /// The line of a token, including its line end.
-#[must_use]
 pub fn line(token: &str) -> String {
     let mut line = token.to_owned();
     let bytes = bytes(token) as usize;
@@ -41,7 +39,6 @@ pub fn line(token: &str) -> String {
 }
 
 /// The length of a token's line in bytes.
-#[must_use]
 pub fn bytes(token: &str) -> u64 {
     let shortest = token.len() as u64 + 1;
     let asked = token.split_once('+').and_then(|(_, bytes)| bytes.parse::<u64>().ok());
@@ -51,13 +48,11 @@ pub fn bytes(token: &str) -> u64 {
 
 /// The tokens of a text. A line that does not match its token is returned as it is, truncated, so
 /// that it matches no write.
-#[must_use]
 pub fn tokens(text: &str) -> Vec<String> {
     text.split_inclusive('\n').map(token_of).collect()
 }
 
 /// The tokens in an excerpt of a text. A token that is cut off belongs to no write.
-#[must_use]
 pub fn tokens_in_excerpt(excerpt: &str) -> Vec<String> {
     let is_token = |word: &&str| {
         let digits = word.split(['-', '+']);

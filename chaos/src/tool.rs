@@ -6,9 +6,6 @@ use std::process::{Command, Stdio};
 use crate::error::HarnessError;
 
 /// Runs a tool and returns its output.
-///
-/// # Errors
-/// When it is not installed or fails.
 pub fn run(tool: &str, args: &[&str]) -> Result<String, HarnessError> {
     feed(tool, args, "")
 }

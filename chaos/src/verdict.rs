@@ -65,14 +65,12 @@ pub struct FaultRecord {
 
 impl FaultRecord {
     /// The time from its beginning until the cluster had recovered.
-    #[must_use]
     pub fn outage(&self) -> Range<Duration> {
         let end = self.recovered_us.map_or(Duration::MAX, Duration::from_micros);
         Duration::from_micros(self.began_us)..end
     }
 
     /// Whether it had no effect.
-    #[must_use]
     pub fn is_ineffective(&self) -> bool {
         self.effects == Some(0)
     }
@@ -157,7 +155,6 @@ pub struct Evidence<'a> {
 
 impl Evidence<'_> {
     /// Judges each promise of the scenario.
-    #[must_use]
     pub fn verdicts(&self) -> Vec<(Promise, Verdict)> {
         let promises = self.scenario.promises.iter();
         promises.map(|&promise| (promise, self.verdict(promise))).collect()
@@ -267,7 +264,6 @@ impl Evidence<'_> {
     }
 
     /// How long writes failed after each kind of fault; the kind is `None` for overlapping faults.
-    #[must_use]
     pub fn recovery_times(&self) -> BTreeMap<Option<FaultKind>, Times> {
         let acks = acks_by_tenant(self.history);
         let mut by_kind = BTreeMap::<Option<FaultKind>, Vec<Duration>>::new();
@@ -285,7 +281,6 @@ impl Evidence<'_> {
 
     /// Kinds of faults that had no effect in more than one of ten cases, as text. Single cases are
     /// expected: the kernel may sync by itself, or a process may make no call that could fail.
-    #[must_use]
     pub fn ineffective(&self) -> Vec<String> {
         let mut by_kind = BTreeMap::<FaultKind, (usize, usize)>::new();
         for fault in self.faults {
@@ -347,13 +342,9 @@ impl Evidence<'_> {
 /// Statistics of several durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// How many there are.
     pub count: usize,
-    /// The median.
     pub p50: Duration,
-    /// The 99th percentile.
     pub p99: Duration,
-    /// The maximum.
     pub max: Duration,
 }
 
@@ -427,7 +418,6 @@ fn hung(history: &[Operation]) -> usize {
 }
 
 /// The latency at or below which this share of the answered requests lies. Watchers do not count.
-#[must_use]
 pub fn latency(history: &[Operation], share: f64) -> Duration {
     let requests = history.iter().filter(|operation| !operation.action.is_watching());
     let answered = requests.filter_map(|operation| {

@@ -90,7 +90,6 @@ pub struct Workload {
 
 impl Workload {
     /// 8 clients on 4 scrolls of one tenant, with one third reads.
-    #[must_use]
     pub fn new(router: SocketAddr, tenant: &str, key: &str) -> Self {
         Self {
             routers: vec![router.into()],
@@ -195,13 +194,11 @@ pub struct RunningWorkload {
 
 impl RunningWorkload {
     /// Number of acknowledged writes so far.
-    #[must_use]
     pub fn acked(&self) -> u64 {
         self.shared.acked.load(Relaxed)
     }
 
     /// Whether a write of each tenant has been acknowledged since a time of the history's clock.
-    #[must_use]
     pub fn has_served_all_since(&self, since_us: u64) -> bool {
         let last = self.shared.last_acked_us.lock();
         let mut tenants = self.workload.tenants.iter();
@@ -209,19 +206,16 @@ impl RunningWorkload {
     }
 
     /// Number of failed or unanswered requests so far.
-    #[must_use]
     pub fn failed(&self) -> u64 {
         self.shared.failed.load(Relaxed)
     }
 
     /// The origin of the history's clock.
-    #[must_use]
     pub fn began(&self) -> Instant {
         self.began
     }
 
     /// Microseconds since the load began, on the clock of its history.
-    #[must_use]
     pub fn elapsed_us(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
@@ -247,9 +241,6 @@ impl RunningWorkload {
     /// Stops the load, reads every scroll once more, and returns the history, which ends with these
     /// reads. If a scroll cannot be read, its final read is missing, which the checker reports as a
     /// violation.
-    ///
-    /// # Errors
-    /// When a client task failed.
     pub async fn finish(mut self) -> Result<Vec<Operation>, HarnessError> {
         self.shared.stop.store(true, Relaxed);
         let mut history = join(&mut self.clients).await?.concat();

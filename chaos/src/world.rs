@@ -75,7 +75,6 @@ impl World {
 
     /// A command that runs `program` as the first process of a new world. The world ends with the
     /// thread that starts it.
-    #[must_use]
     pub fn command(self, program: &Path) -> Command {
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "unshare"]).args(self.flags()).arg(program);
@@ -85,9 +84,6 @@ impl World {
     /// Runs this program again in a new world, with the same arguments and `--world`, and waits for
     /// its exit. The new process handles Ctrl-C. If this process is killed, the new one and its
     /// world end, too.
-    ///
-    /// # Errors
-    /// When no world is permitted, or this program cannot be started in it.
     pub fn enter() -> Result<ExitCode, HarnessError> {
         let world = Self::granted()?;
         let scratch = scratch_dir()?;

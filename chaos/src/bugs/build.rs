@@ -39,9 +39,6 @@ struct Target {
 impl Build {
     /// Builds what the catchers of `chosen` need. The copy gets the whole `bank`, so that another
     /// choice compiles nothing again.
-    ///
-    /// # Errors
-    /// When an edit does not apply, or the copy cannot be written or compiled.
     pub fn make(
         checkout: &Path,
         scratch: &Path,

@@ -60,9 +60,6 @@ impl Step {
     }
 
     /// Runs the command and writes its output to `log`.
-    ///
-    /// # Errors
-    /// When the command cannot be started or the log cannot be written.
     pub fn run(mut self, log: &Path, limit: Duration) -> Result<StepOutput, HarnessError> {
         let doing = || format!("running {}", self.0.get_program().to_string_lossy());
         let opened = File::create(log);

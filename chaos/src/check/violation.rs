@@ -24,14 +24,7 @@ pub enum Violation {
     },
     /// Two writes got the same revision.
     #[error("R3: revision {revision} of tenant {tenant} was given to {first} and to {second}")]
-    RevisionShared {
-        tenant: String,
-        revision: u64,
-        /// The first write.
-        first: String,
-        /// The second write.
-        second: String,
-    },
+    RevisionShared { tenant: String, revision: u64, first: String, second: String },
     /// A write got a revision that is not higher than one answered before it was sent.
     #[error("R2: {write} got revision {revision}, but {floor} had been answered before it")]
     OutOfOrder {
@@ -148,7 +141,6 @@ pub enum Violation {
     /// An atomic batch was applied only partly.
     #[error("R3: of batch {id}, {done} took effect and {undone} was refused")]
     PartialBatch {
-        /// The batch.
         id: u64,
         /// A part that took effect.
         done: String,
@@ -158,7 +150,6 @@ pub enum Violation {
     /// Another write came between those of an atomic batch, or changed a scroll that its job held.
     #[error("R2: revision {revision} came between {first} and {last} of batch {id}")]
     Interrupted {
-        /// The batch.
         id: u64,
         /// Its lowest revision.
         first: u64,
@@ -173,7 +164,6 @@ pub enum Violation {
          {moment}, when that scroll had changed"
     )]
     TornRead {
-        /// The batch.
         id: u64,
         /// The scroll that was shown in an outdated state.
         scroll: String,
@@ -326,7 +316,6 @@ pub enum Violation {
 
 impl Violation {
     /// Whether this violation breaks `promise`. An inconclusive history breaks all promises.
-    #[must_use]
     pub fn concerns(&self, promise: Promise) -> bool {
         let broken = match self {
             Self::TokenReused { .. } | Self::NoFinalRead { .. } | Self::NoFinalWatch { .. } => {

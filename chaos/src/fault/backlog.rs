@@ -63,9 +63,6 @@ struct Direction {
 
 impl Backlogs {
     /// Schedules the stalls. Outbound ones begin after `delay_ms`, and each ends within `hold_ms`.
-    ///
-    /// # Errors
-    /// When the sockets of a node cannot be listed.
     pub fn begin(
         Injection { spec, nodes, .. }: Injection<'_>,
         ranch: &mut Ranch,

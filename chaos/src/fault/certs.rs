@@ -29,7 +29,6 @@ impl Rotation {
     }
 
     /// Ends the rotations, and returns how often a process loaded new certificates.
-    #[must_use]
     pub fn heal(self, ranch: &Ranch) -> u64 {
         ranch.certificate_reloads().saturating_sub(self.before) as u64
     }

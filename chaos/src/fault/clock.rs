@@ -42,15 +42,11 @@ pub struct SkewedClocks {
 }
 
 /// The library, if it is installed.
-#[must_use]
 pub fn library() -> Option<&'static Path> {
     LIBRARIES.map(Path::new).into_iter().find(|path| path.exists())
 }
 
 /// Gives each node its own clock, which is correct at first.
-///
-/// # Errors
-/// When the files cannot be written.
 pub fn prepare(nodes: &[u32]) -> Result<(), HarnessError> {
     let doing = || format!("making {FILES}");
     fs::create_dir(FILES).map_err(HarnessError::io(doing()))?;
@@ -58,7 +54,6 @@ pub fn prepare(nodes: &[u32]) -> Result<(), HarnessError> {
 }
 
 /// Environment variables that make a node's process use its own clock.
-#[must_use]
 pub fn environment(name: &str) -> Vec<(String, String)> {
     let Some(library) = library() else { return Vec::new() };
     let file = PathBuf::from(FILES).join(name);
@@ -76,7 +71,6 @@ pub fn environment(name: &str) -> Vec<(String, String)> {
 
 /// The command that runs a node as if its machine had booted at another time; empty if this kernel
 /// cannot do that.
-#[must_use]
 pub fn own_boot_clock(name: &str) -> Vec<String> {
     let offset_s = name.bytes().map(u64::from).sum::<u64>() * 86_400;
     let offset = offset_s.to_string();
@@ -91,9 +85,6 @@ pub fn own_boot_clock(name: &str) -> Vec<String> {
 
 impl SkewedClocks {
     /// Changes the clocks of the nodes, each in a different way.
-    ///
-    /// # Errors
-    /// When a file cannot be written.
     pub fn begin(
         injection: Injection<'_>,
         ranch: &mut Ranch,
@@ -112,9 +103,6 @@ impl SkewedClocks {
     }
 
     /// Corrects the clocks. Returns the number of nodes that had read an incorrect clock setting.
-    ///
-    /// # Errors
-    /// When a file cannot be read or written.
     pub fn heal(&self) -> Result<u64, HarnessError> {
         let mut incorrect = 0;
         for &node in &self.nodes {

@@ -43,9 +43,6 @@ pub enum DiskFault {
 
 impl DiskFault {
     /// Injects a fault into the disks of the nodes.
-    ///
-    /// # Errors
-    /// When a node has no disk of its own, or a tool fails.
     pub fn begin(
         injection: Injection<'_>,
         ranch: &mut Ranch,
@@ -75,9 +72,6 @@ impl DiskFault {
     }
 
     /// Heals the disks. Returns the number of effects.
-    ///
-    /// # Errors
-    /// When a tool or a process fails.
     pub fn heal(self, ranch: &mut Ranch) -> Result<u64, HarnessError> {
         match self {
             Self::Full(mounts) => {

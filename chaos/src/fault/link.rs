@@ -23,9 +23,6 @@ type Machine = (String, Ipv4Addr);
 
 impl SlowLinks {
     /// Slows the links between the nodes and all other machines, including the router.
-    ///
-    /// # Errors
-    /// When there is no relay for packets, or a route cannot be set.
     pub fn begin(injection: Injection<'_>, ranch: &Ranch) -> Result<Self, HarnessError> {
         let Injection { spec, nodes, number } = injection;
         let links = Self { number, pairs: pairs(nodes, &ranch.node_ids()) };
@@ -49,9 +46,6 @@ impl SlowLinks {
     }
 
     /// Restores the links. Returns the number of delayed packets.
-    ///
-    /// # Errors
-    /// When a route cannot be removed.
     pub fn heal(&self, ranch: &Ranch) -> Result<u64, HarnessError> {
         self.route("delete", ranch)?;
         Ok(ranch.relay()?.heal(self.number))

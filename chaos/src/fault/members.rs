@@ -22,9 +22,6 @@ pub struct MembershipChange {
 
 impl MembershipChange {
     /// Starts the change.
-    ///
-    /// # Errors
-    /// When a process cannot be started, or the ranch does not remove a node.
     pub async fn begin(injection: Injection<'_>, ranch: &mut Ranch) -> Result<Self, HarnessError> {
         let (kind, node) =
             (injection.spec.kind, injection.nodes.first().copied().unwrap_or_default());

@@ -27,9 +27,6 @@ pub struct PacketFilter {
 
 impl PacketFilter {
     /// Installs the rules.
-    ///
-    /// # Errors
-    /// When `nft` fails.
     pub fn begin(
         injection: Injection<'_>,
         network: Network,
@@ -62,9 +59,6 @@ impl PacketFilter {
     }
 
     /// Removes the rules. Returns the number of packets that matched.
-    ///
-    /// # Errors
-    /// When `nft` fails.
     pub fn heal(self) -> Result<u64, HarnessError> {
         let mut packets = 0;
         for place in &self.places {

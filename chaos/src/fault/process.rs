@@ -21,9 +21,6 @@ pub struct DownNodes {
 
 impl DownNodes {
     /// Stops the processes of the nodes, several at the same moment.
-    ///
-    /// # Errors
-    /// When one is not running, or does not stop in time.
     pub async fn begin(injection: Injection<'_>, ranch: &mut Ranch) -> Result<Self, HarnessError> {
         let Injection { spec, nodes, .. } = injection;
         let sudden = matches!(spec.kind, FaultKind::Kill | FaultKind::LostDisk);
@@ -49,9 +46,6 @@ impl DownNodes {
     }
 
     /// Starts the processes again. For upgrades, returns how many run the intended binary.
-    ///
-    /// # Errors
-    /// When one cannot be started.
     pub fn heal(self, ranch: &mut Ranch) -> Result<Option<u64>, HarnessError> {
         if self.kind == FaultKind::Exchange {
             ranch.exchange_names(&self.nodes)?;

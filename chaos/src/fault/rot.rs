@@ -28,9 +28,6 @@ pub struct DamagedData {
 impl DamagedData {
     /// Stops the nodes and damages their data. For a stale backup, copies the data instead and lets
     /// the nodes continue.
-    ///
-    /// # Errors
-    /// When one is not running, or its files cannot be changed.
     pub fn begin(
         injection: Injection<'_>,
         ranch: &mut Ranch,
@@ -53,9 +50,6 @@ impl DamagedData {
     }
 
     /// Starts the nodes with the changed data. Returns the number of effects.
-    ///
-    /// # Errors
-    /// When one cannot be started.
     pub fn heal(mut self, ranch: &mut Ranch) -> Result<u64, HarnessError> {
         for &node in &self.nodes {
             if self.kind == FaultKind::StaleBackup {

@@ -37,7 +37,6 @@ impl TransferStorm {
     }
 
     /// Ends the transfers, and returns the number of accepted requests.
-    #[must_use]
     pub fn heal(self) -> u64 {
         self.granted.load(Relaxed)
     }

@@ -98,7 +98,6 @@ pub fn hash(value: &impl Hash) -> u64 {
 }
 
 /// Combines a verdict on R3 (every write is applied once) with the results of these clients.
-#[must_use]
 pub fn judge(histories: &[FolderHistory], verdict: Verdict) -> Verdict {
     let violation = |it: &FolderHistory| Some(format!("{}: {}", it.phext, it.check().err()?));
     let broken: Vec<_> = histories.iter().filter_map(violation).collect();

@@ -59,7 +59,6 @@ pub struct Sighting {
 
 impl LockHistory {
     /// Judges the history. `slack` multiplies the promised times.
-    #[must_use]
     pub fn judge(&self, outages: &[Range<Duration>], slack: f64) -> Verdict {
         let mut broken = Vec::new();
         for (lock, log) in self.logs.iter().enumerate() {

@@ -65,7 +65,6 @@ pub enum LoudLoad {
 
 impl LoudLoad {
     /// Its name in scenario files.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Import => "import",
@@ -89,7 +88,6 @@ impl LoudLoad {
     }
 
     /// The unit of [`Achieved::amount`](super::Achieved::amount).
-    #[must_use]
     pub fn unit(self) -> &'static str {
         match self {
             Self::Import

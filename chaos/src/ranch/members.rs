@@ -39,22 +39,17 @@ impl Members {
 
 impl Ranch {
     /// Ids of the member nodes, running or not.
-    #[must_use]
     pub fn node_ids(&self) -> Vec<u32> {
         self.members.listed.iter().copied().collect()
     }
 
     /// A machine that was never a member; `None` if there is none.
-    #[must_use]
     pub fn next_spare(&self) -> Option<u32> {
         let unused = |id: &u32| self.nodes[id].starts() == 0 && !self.members.listed.contains(id);
         self.nodes.keys().copied().find(unused)
     }
 
     /// Lists a spare machine in `ranch.toml` and starts its node, which then joins.
-    ///
-    /// # Errors
-    /// When `ranch.toml` cannot be written or the process cannot be started.
     pub fn join(&mut self, id: u32) -> Result<(), HarnessError> {
         self.members.listed.insert(id);
         self.write_config()?;
@@ -63,9 +58,6 @@ impl Ranch {
 
     /// Removes a node, running or not, and waits until the ranch accepts. Its replicas then move to
     /// other nodes.
-    ///
-    /// # Errors
-    /// When the ranch does not accept.
     pub async fn remove(&mut self, id: u32) -> Result<(), HarnessError> {
         let target = format!("/api/v2/admin/cluster/nodes/{id}/remove");
         let mut client = self.client(Some(ADMIN_KEY)).with_limit(RESPONSE_TIMEOUT);
@@ -109,9 +101,6 @@ impl Ranch {
 
     /// Exchanges the names of nodes in `ranch.toml`: each gets that of the one before it, from its
     /// next start on. Certificates are found by name, so their files are renamed, too.
-    ///
-    /// # Errors
-    /// When a file cannot be read or written, or there is no such node.
     pub fn exchange_names(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
         let mut certificates = Vec::new();
         for &id in self.certs().map_or(&[][..], |_| ids) {
@@ -169,7 +158,6 @@ impl Ranch {
     }
 
     /// Whether the ranch knows its nodes by the names and addresses in `ranch.toml`.
-    #[must_use]
     pub fn is_as_configured(&self, cluster: &Cluster) -> bool {
         cluster.nodes.iter().all(|node| {
             self.node_config(node.id).is_ok_and(|place| {
@@ -190,9 +178,6 @@ impl Ranch {
     }
 
     /// Sets the second binary for rolling upgrades: `given`, or a copy of the one under test.
-    ///
-    /// # Errors
-    /// When it cannot be copied.
     pub fn provide_other_binary(&mut self, given: Option<&Path>) -> Result<(), HarnessError> {
         let other = if let Some(given) = given {
             given.to_owned()
@@ -207,9 +192,6 @@ impl Ranch {
     }
 
     /// Switches a node to the other binary from its next start on.
-    ///
-    /// # Errors
-    /// When there is no such node or no second binary.
     pub fn swap_binary(&mut self, id: u32) -> Result<PathBuf, HarnessError> {
         let missing = || HarnessError::NotRunning { name: "another binary".to_owned() };
         let other = self.other_binary.clone().ok_or_else(missing)?;

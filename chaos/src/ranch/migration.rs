@@ -41,9 +41,6 @@ impl Ranch {
 
     /// Restarts nodes until all run the binary under test, and raises the cluster version, which
     /// starts the migration. From then on, the other binary is a copy of the binary under test.
-    ///
-    /// # Errors
-    /// When a node does not return, or the version is not raised.
     pub async fn finish_upgrade(&mut self) -> Result<(), HarnessError> {
         let binary = self.binary.clone();
         for id in self.node_ids() {

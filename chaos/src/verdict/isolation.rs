@@ -55,7 +55,6 @@ pub(super) fn judge(neighbour: &Neighbour, turns: &[Turn], history: &[Operation]
 }
 
 /// A table of the figures of each turn; empty without turns.
-#[must_use]
 pub fn table(turns: &[Turn], history: &[Operation]) -> String {
     let p99_ms = |turn: &Turn| {
         let operations: Vec<_> = sent_in(history, &turn.measured_us).cloned().collect();

@@ -122,7 +122,6 @@ impl Mix {
     }
 
     /// The sum of all weights.
-    #[must_use]
     pub fn total(&self) -> u32 {
         self.weights().iter().map(|(_, weight)| weight).sum()
     }

@@ -21,9 +21,6 @@ pub struct Disk {
 
 impl Disk {
     /// Creates a file system of `mib` MiB for a node in `dir`, and mounts it.
-    ///
-    /// # Errors
-    /// When a tool is missing or fails.
     pub fn make(dir: &Path, node: u32, mib: u64) -> Result<Self, HarnessError> {
         let mount = dir.join(format!("disk{node}"));
         let image = dir.join(format!("disk{node}.img"));
@@ -47,15 +44,11 @@ impl Disk {
     }
 
     /// Unmounts it, which also frees the loop device.
-    ///
-    /// # Errors
-    /// When a process still uses it.
     pub fn unmount(&self) -> Result<(), HarnessError> {
         tool::run("umount", &[&self.mount.to_string_lossy()]).map(drop)
     }
 
     /// The directory for the node's data.
-    #[must_use]
     pub fn data_dir(&self) -> PathBuf {
         self.mount.join("data")
     }

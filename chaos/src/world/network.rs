@@ -36,9 +36,6 @@ pub struct Network {
 
 impl Network {
     /// Builds the network; a world has only one.
-    ///
-    /// # Errors
-    /// When a tool is missing or fails.
     pub fn build(nodes: u32) -> Result<Self, HarnessError> {
         for dir in IN_MEMORY {
             tool::run("mount", &["-t", "tmpfs", "tmpfs", dir])?;
@@ -74,13 +71,11 @@ impl Network {
     }
 
     /// Ids of all nodes.
-    #[must_use]
     pub fn nodes(self) -> Vec<u32> {
         (1..=self.nodes).collect()
     }
 
     /// The command prefix that runs a command on a machine.
-    #[must_use]
     pub fn on(self, machine: &str) -> Vec<String> {
         let name = PathBuf::from(NAMES).join(machine);
         vec!["nsenter".to_owned(), format!("--net={}", name.display())]
@@ -88,19 +83,16 @@ impl Network {
 }
 
 /// The name of a node's namespace, and of its interface at the bridge.
-#[must_use]
 pub fn node_name(id: u32) -> String {
     format!("node{id}")
 }
 
 /// The address of a node.
-#[must_use]
 pub fn node_ip(id: u32) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, u8::try_from(10 + id).unwrap_or(u8::MAX))
 }
 
 /// The address at which a machine's process listens.
-#[must_use]
 pub fn socket(ip: Ipv4Addr) -> SocketAddr {
     SocketAddr::from((ip, PORT))
 }

@@ -61,16 +61,12 @@ struct Shared {
 
 impl Relay {
     /// Whether this machine supports it.
-    #[must_use]
     pub fn is_possible() -> bool {
         let device = std::fs::OpenOptions::new().read(true).write(true).open("/dev/net/tun");
         device.is_ok()
     }
 
     /// Creates the device and routes packets to it.
-    ///
-    /// # Errors
-    /// When the kernel does not support such devices, or a tool fails.
     pub fn start(seed: u64) -> Result<Self, HarnessError> {
         let failed = |error| HarnessError::io("making a detour for packets")(error);
         // Only root may raise a priority. The relay also works without.
@@ -108,7 +104,6 @@ impl Relay {
     }
 
     /// The bytes that the limited uplink of a machine has carried.
-    #[must_use]
     pub fn sent_bytes(&self, machine: Ipv4Addr) -> u64 {
         self.shared.links.lock().sent_bytes(machine)
     }

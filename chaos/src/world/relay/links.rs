@@ -57,7 +57,6 @@ struct Uplink {
 
 impl Links {
     /// A relay without slow links.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         let (slow, queue, last) = (Vec::new(), BinaryHeap::new(), BTreeMap::new());
         Self { rng: Rng::with_seed(seed), slow, uplinks: BTreeMap::new(), queue, last, admitted: 0 }
@@ -69,7 +68,6 @@ impl Links {
     }
 
     /// The bytes that the limited uplink of a machine has carried.
-    #[must_use]
     pub fn sent_bytes(&self, machine: Ipv4Addr) -> u64 {
         self.uplinks.get(&machine).map_or(0, |uplink| uplink.sent_bytes)
     }
@@ -122,7 +120,6 @@ impl Links {
     }
 
     /// When the next packet is due.
-    #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
         self.queue.peek().map(|Reverse((due, ..))| *due)
     }

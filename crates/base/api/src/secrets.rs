@@ -129,7 +129,6 @@ impl Secrets {
     }
 
     /// Searches a file, which has this name or path.
-    #[must_use]
     pub fn in_file(&self, name: &str, contents: &[u8]) -> Option<Finding> {
         let name = name.rsplit(['/', '\\']).next().unwrap_or(name);
         self.find(Some(&name.to_ascii_lowercase()), contents)
@@ -137,7 +136,6 @@ impl Secrets {
 
     /// Searches a text that is not from a file. It may be just a hash, which in a file would count
     /// as the key of backups.
-    #[must_use]
     pub fn in_text(&self, text: &[u8]) -> Option<Finding> {
         self.find(None, text)
     }
@@ -225,13 +223,11 @@ impl Rule {
 }
 
 impl Marker {
-    #[must_use]
     pub fn all() -> &'static [Self] {
         &RULES.folders
     }
 
     /// Whether a file that has the marker's name is the marker.
-    #[must_use]
     pub fn matches(&self, contents: &[u8]) -> bool {
         self.pattern.regex().is_match(&*narrowed(contents))
     }

@@ -74,7 +74,6 @@ pub struct RejectedEntry {
 
 impl FileKey {
     /// The key itself, if the file contains it.
-    #[must_use]
     pub fn into_plain(self) -> Option<Secret> {
         match self {
             Self::Plain(secret) => Some(secret),

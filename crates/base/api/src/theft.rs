@@ -35,7 +35,6 @@ pub enum Credential {
 }
 
 /// The credentials in a schedule or in the notification settings, each with its fingerprint.
-#[must_use]
 pub fn credentials(setting: &[u8]) -> Vec<(Credential, String)> {
     let setting: Value = serde_json::from_slice(setting).unwrap_or_default();
     let places = [

@@ -158,7 +158,6 @@ impl Config {
 
     /// The settings that a node uses, as pairs such as `[cluster] replicas` and `3`. Unset keys
     /// are left out. So are addresses and paths, because flags often override them.
-    #[must_use]
     pub fn node_settings(&self) -> BTreeMap<String, String> {
         let embeddings = EmbeddingsConfig { url: None, key_file: None, ..self.embeddings.clone() };
         let sections = [
@@ -178,7 +177,6 @@ impl Config {
     }
 
     /// The node with this name, or with this id in decimal.
-    #[must_use]
     pub fn node(&self, name_or_id: &str) -> Option<&NodeConfig> {
         let by_name = self.nodes.iter().find(|node| node.name == name_or_id);
         by_name.or_else(|| {
@@ -188,7 +186,6 @@ impl Config {
     }
 
     /// The node whose name is the full host name, or else the host name without its domain.
-    #[must_use]
     pub fn node_of_host(&self, host: &str) -> Option<&NodeConfig> {
         self.node(host).or_else(|| {
             let (short, _domain) = host.split_once('.')?;
@@ -198,7 +195,6 @@ impl Config {
 }
 
 /// Splits `host:port` or `[v6]:port`; `None` if either part is missing or malformed.
-#[must_use]
 pub fn host_and_port(addr: &str) -> Option<(&str, u16)> {
     let (host, port) = addr.rsplit_once(':')?;
     let port = port.parse().ok()?;
@@ -212,7 +208,6 @@ pub fn host_and_port(addr: &str) -> Option<(&str, u16)> {
 }
 
 /// Whether `addr` (`host:port`) has a loopback address or `localhost` as its host.
-#[must_use]
 pub fn is_loopback(addr: &str) -> bool {
     host_and_port(addr).is_some_and(|(host, _)| {
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())

@@ -55,7 +55,6 @@ pub struct Members {
 }
 
 impl Members {
-    #[must_use]
     pub fn of(directory: &Directory) -> Self {
         let mut members = Self { all: directory.nodes.values().map(Member::from).collect() };
         for member in members.all.iter_mut().filter(|it| directory.is_revoked_machine(&it.key)) {
@@ -79,12 +78,10 @@ impl Members {
     }
 
     /// The list in a directory; empty if it is unreadable. Loading the certificates reports why.
-    #[must_use]
     pub fn read(dir: &Path) -> Self {
         Self::parse(&std::fs::read(dir.join(MEMBERS_FILE)).unwrap_or_default()).unwrap_or_default()
     }
 
-    #[must_use]
     pub fn to_toml(&self) -> String {
         // Strings and numbers always have a TOML form.
         HEADER.to_owned() + &toml::to_string(self).unwrap_or_default()
@@ -96,7 +93,6 @@ impl Members {
     }
 
     /// The id of the node with this key.
-    #[must_use]
     pub fn owner(&self, key: &str) -> Option<u32> {
         self.all.iter().find(|member| member.key == key).map(|member| member.id)
     }
@@ -125,13 +121,11 @@ impl Members {
 
 impl Config {
     /// Whether nodes and routers use certificates or machine keys between each other.
-    #[must_use]
     pub fn encrypts_links(&self) -> bool {
         self.tls.dir.is_some() || self.uses_machine_keys()
     }
 
     /// Whether links use only machine keys.
-    #[must_use]
     pub fn uses_machine_keys(&self) -> bool {
         let is_default =
             !self.tls.allow_plaintext && self.nodes.iter().any(|node| !is_loopback(&node.addr));
@@ -139,7 +133,6 @@ impl Config {
     }
 
     /// Whether all nodes are on loopback, and links use their account's key.
-    #[must_use]
     pub fn uses_loopback_key(&self) -> bool {
         !self.encrypts_links() && !self.tls.allow_plaintext
     }
@@ -160,7 +153,6 @@ impl Config {
     }
 
     /// Whether this machine knows that it has left its cluster, and has no other certificates.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         self.tls.dir.is_none()
             && self.tls.identity_dir.as_ref().is_some_and(|dir| dir.join(REMOVED_FILE).exists())
@@ -168,7 +160,6 @@ impl Config {
 
     /// The only node in a file that `ranch init` or a join has written. It runs on this machine,
     /// whatever the host's name is.
-    #[must_use]
     pub fn own_node(&self) -> Option<&NodeConfig> {
         self.nodes.first().filter(|_| self.nodes.len() == 1 && self.tls.identity_dir.is_some())
     }
@@ -195,14 +186,12 @@ impl Config {
     }
 
     /// `identity_dir`, if the router issues its own HTTPS certificate there.
-    #[must_use]
     pub fn automatic_https_dir(&self) -> Option<&Path> {
         let dir = self.tls.identity_dir.as_deref()?;
         (self.router.tls_cert == Some(dir.join(HTTPS_CERT_FILE))).then_some(dir)
     }
 
     /// Where clients reach the router on a node's machine, if it issues its own certificate.
-    #[must_use]
     pub fn router_url_at(&self, node: &NodeConfig) -> Option<String> {
         self.automatic_https_dir()?;
         let listen = node.listen.as_ref().unwrap_or(&self.router.listen);

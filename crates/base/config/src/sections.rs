@@ -256,7 +256,6 @@ pub enum LogLevel {
 
 impl LogLevel {
     /// The level as `ranch.toml` and `tracing` spell it.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Error => "error",
@@ -306,7 +305,6 @@ impl NodeConfig {
     pub const KEYS: &[&str] = &["id", "name", "addr", "bind", "data_dir", "zone", "listen"];
 
     /// Node `id` of the default ranch, whose nodes all run on this machine.
-    #[must_use]
     pub fn local(id: u32) -> Self {
         Self {
             id,
@@ -320,7 +318,6 @@ impl NodeConfig {
     }
 
     /// Address on which the node listens for other nodes and routers.
-    #[must_use]
     pub fn bind_addr(&self) -> &str {
         self.bind.as_deref().unwrap_or(&self.addr)
     }

@@ -36,7 +36,6 @@ fn is_shared(section: &str, key: &str) -> bool {
 
 impl Config {
     /// The settings that all machines should have in common, as in [`Self::node_settings`].
-    #[must_use]
     pub fn common_settings(&self) -> BTreeMap<String, String> {
         let all = Table::try_from(self).unwrap_or_default();
         let settings = SECTIONS.iter().flat_map(|(section, keys)| {
@@ -49,7 +48,6 @@ impl Config {
     }
 
     /// Whether all machines should have the same value for a setting such as `[oauth] url`.
-    #[must_use]
     pub fn is_common(setting: &str) -> bool {
         match setting.trim_start_matches('[').split_once("] ") {
             Some(("cluster", "heartbeat_ms" | "election_min_ms" | "election_max_ms")) => true,
@@ -74,7 +72,6 @@ fn copy(from: &Table, to: &mut Table) {
 }
 
 impl SharedSettings {
-    #[must_use]
     pub fn new(config: &Config, sans: Vec<String>, embeddings_key: Option<String>) -> Self {
         let mut sections = Table::new();
         // Fails only for a number that TOML cannot express.
@@ -86,7 +83,6 @@ impl SharedSettings {
         toml::from_str(text).map_err(|error| ConfigError::from_toml(text, &error))
     }
 
-    #[must_use]
     pub fn to_toml(&self) -> String {
         toml::to_string(self).unwrap_or_default()
     }

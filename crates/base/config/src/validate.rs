@@ -137,7 +137,6 @@ impl Config {
     }
 
     /// Describes the addresses outside of loopback whose connections are not encrypted.
-    #[must_use]
     pub fn unencrypted_addresses(&self) -> Vec<String> {
         let nodes = self.nodes.iter().filter(|_| !self.encrypts_links());
         let nodes = nodes.flat_map(link_addresses);

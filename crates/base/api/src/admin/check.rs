@@ -19,7 +19,6 @@ pub enum Severity {
 
 impl Severity {
     /// Its name in JSON and in metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Problem => "problem",
@@ -288,7 +287,6 @@ const fn blocking(code: &'static str, remedy: &'static str) -> Check {
 
 impl Check {
     /// A failure of this check.
-    #[must_use]
     pub fn finding(self, message: String) -> Finding {
         let Self { code, severity, blocks_upgrade, remedy } = self;
         let (code, remedy) = (code.to_owned(), remedy.to_owned());

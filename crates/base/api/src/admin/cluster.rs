@@ -35,7 +35,6 @@ pub struct ClusterResponse {
 
 impl ClusterResponse {
     /// The number of tenants on a shard, or else on all shards, in either form of the response.
-    #[must_use]
     pub fn count_tenants(&self, shard: Option<u32>) -> usize {
         let is_meant = |id: u32| shard.is_none_or(|shard| shard == id);
         let counted = self.tenant_counts.iter().filter(|it| is_meant(it.shard));
@@ -211,13 +210,11 @@ pub struct Router {
 
 /// The name of a build: its version and, if known, its commit, as in `0.3.0+1cc1e75`. Processes
 /// report it to each other as their version.
-#[must_use]
 pub fn build_name(version: &str, commit: Option<&str>) -> String {
     commit.map_or_else(|| version.to_owned(), |commit| format!("{version}+{commit}"))
 }
 
 /// The version and the commit in a [`build_name`].
-#[must_use]
 pub fn split_build_name(name: &str) -> (String, Option<String>) {
     match name.split_once('+') {
         Some((version, commit)) => (version.to_owned(), Some(commit.to_owned())),
@@ -227,13 +224,11 @@ pub fn split_build_name(name: &str) -> (String, Option<String>) {
 
 impl Node {
     /// The [`build_name`] of its binary.
-    #[must_use]
     pub fn build(&self) -> String {
         build_name(&self.version, self.commit.as_deref())
     }
 
     /// What it reports about its connection to another node.
-    #[must_use]
     pub fn round_trip_to(&self, node: u32) -> Option<RoundTrip> {
         self.round_trips.iter().find(|trip| trip.node == node).copied()
     }
@@ -241,13 +236,11 @@ impl Node {
 
 impl Router {
     /// The [`build_name`] of its binary.
-    #[must_use]
     pub fn build(&self) -> String {
         build_name(self.version.as_deref().unwrap_or("unknown"), self.commit.as_deref())
     }
 
     /// Whether it is known to support a cluster version.
-    #[must_use]
     pub fn supports(&self, cluster_version: u32) -> bool {
         self.format_max >= Some(cluster_version)
     }
@@ -401,20 +394,17 @@ impl Cluster {
     }
 
     /// Whether a certificate keeps the router from asking this node for its state.
-    #[must_use]
     pub fn is_unknown(&self, node: u32) -> bool {
         self.nodes.iter().any(|it| it.id == node && it.state == "unknown")
     }
 
     /// The first problem that makes it unsafe to restart a node.
-    #[must_use]
     pub fn upgrade_blocker(&self) -> Option<&str> {
         self.checks.iter().find(|it| it.blocks_upgrade).map(|it| it.message.as_str())
     }
 
     /// Whether the cluster has formed and awaits no upgrade, and every shard has a leader that a
     /// majority follows.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         self.name.is_some()
             && !self.is_forming
@@ -424,7 +414,6 @@ impl Cluster {
     }
 
     /// `ok`, `degraded` or `down`.
-    #[must_use]
     pub fn status(&self) -> &'static str {
         match (self.is_ready(), self.problems.is_empty()) {
             (true, true) => "ok",

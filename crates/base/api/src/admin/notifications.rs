@@ -21,7 +21,6 @@ impl WebhookFormat {
     pub const ALL: [Self; 3] = [Self::Json, Self::Ntfy, Self::Slack];
 
     /// Its name in JSON.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Json => "json",

@@ -46,7 +46,6 @@ pub struct ShortTimeout {
 
 impl ShortTimeout {
     /// Those of a node's `settings` that are too short for this round trip.
-    #[must_use]
     pub fn all(settings: &BTreeMap<String, String>, round_trip: Duration) -> Vec<Self> {
         let ms = |count: u32| (round_trip * count).as_millis() as u64;
         let check = |(setting, needed, advised)| {

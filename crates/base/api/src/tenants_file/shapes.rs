@@ -158,7 +158,6 @@ pub fn read(text: &[u8]) -> Result<FileContents, FileError> {
 type Locate<'a> = dyn Fn(&str) -> PathBuf + 'a;
 
 /// A `data_dir` as far as it can be compared without the disk: `./` and extra slashes do not count.
-#[must_use]
 pub fn as_spelt(data_dir: &str) -> PathBuf {
     Path::new(".").join(data_dir.replace('\\', "/"))
 }

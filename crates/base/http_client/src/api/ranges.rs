@@ -69,7 +69,6 @@ impl PhextClient {
         RangeCall { call: range.call.with_json(moves), ..range }.finish().await
     }
 
-    #[must_use]
     pub fn range_call(&self, request: RangeRequest<'_>) -> RangeCall {
         let endpoint = match &request.argument {
             Some(argument) => resource(request.endpoint, argument),
