@@ -18,7 +18,8 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use crate::support::{
-    BINARY, LIMIT, cli, document, start_and_wait, stdout, wait_until_applied, wait_until_formed,
+    BINARY, cli, document, start_and_wait, stdout, wait_until, wait_until_applied,
+    wait_until_formed,
 };
 
 const GUIDE: &str = include_str!("../../docs/how-to/connectors.md");
@@ -133,8 +134,8 @@ async fn a_grant_survives_a_crash_but_ends_with_its_key_and_is_not_restored() {
     let listed = stdout(&cli(&ranch, &key, ["tenant", "key", "list", "will"]).await);
     let parent = listed.split("OAuth by ").nth(1).unwrap().split(' ').next().unwrap();
     stdout(&cli(&ranch, &key, ["tenant", "key", "revoke", "will", parent]).await);
-    let ended = async || (ping(&mut Client::new(last, Some(&token))).await == 401).then_some(());
-    until("the grant to end", LIMIT, ended).await.unwrap();
+    let ended = async || ping(&mut Client::new(last, Some(&token))).await == 401;
+    wait_until("the grant to end", ended).await;
 
     let url = ranch.url();
     let layout = Layout { nodes: 1, replicas: 1, shards: 1, ..Layout::default() };

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 use crate::backup::{
     LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, run, tenant_data,
 };
-use crate::support::{BINARY, as_admin, cli, noise, refusal, small_ranch, stdout, text};
+use crate::support::{
+    BINARY, as_admin, assert_contains, cli, noise, refusal, small_ranch, stdout, text,
+};
 
 const ATTRIBUTES: &str = "mtime_ms=-7&executable=true";
 
@@ -70,8 +72,7 @@ async fn moved_and_copied_files_are_not_stored_again() {
     admin(&ranch, Method::PATCH, "tenants/will", json!({"history_s": 0})).await;
     let restored = run(&ranch, &[&restore[..], &["--in-place"]].concat()).await;
     assert!(text(&restored.stderr).contains("this cannot be undone"), "{restored:?}");
-    let summary = stdout(&restored);
-    assert!(summary.contains("21 created, 2 replaced, 0 deleted"), "{summary}");
+    assert_contains(&stdout(&restored), &["21 created, 2 replaced, 0 deleted"]);
     assert_eq!(described(&ranch, "will").await, expected);
 }
 

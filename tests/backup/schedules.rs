@@ -14,7 +14,8 @@ use crate::backup::{backups, chunk_files, empty, fill, out, path, run, tenant_da
 use crate::failover::notifications::Webhook;
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
 use crate::support::{
-    admin_get, assert_refused, binary, command, launch, refusal, routers, small_ranch, stdout, text,
+    admin_get, assert_contains, assert_refused, binary, command, launch, refusal, routers,
+    small_ranch, stdout, text,
 };
 
 /// The schedules' interval, and the period of the machines' timers.
@@ -152,8 +153,7 @@ async fn a_directory_is_used_only_where_it_is_mounted_and_until_it_is_forgotten(
     out(&empty(1, 1).await, &["backup", path(&dir)]).await;
     assert_refused(&run(&ranch, &["backup", path(&dir)]).await, &["is not the"]);
     assert!(!has_stored(&tick(&other).await, path(&dir)));
-    let finding = health(&ranch).await.1.concat();
-    assert!(finding.contains("on other: ") && finding.contains("is not the"), "{finding}");
+    assert_contains(&health(&ranch).await.1.concat(), &["on other: ", "is not the"]);
     fs::remove_dir_all(&dir).unwrap();
     let moved = refusal(&run(&ranch, &["backup", path(&dir), EVERY[0], EVERY[1]]).await);
     assert!(moved.contains("finds no") && !dir.join("ranch-backup").exists(), "{moved}");

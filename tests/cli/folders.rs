@@ -57,8 +57,7 @@ async fn a_mistake_with_a_folder_is_found_and_undone() {
     assert_eq!(output("list notes/ --deleted").await, "notes/deep/plan\nnotes/todo\n");
     assert_eq!(output("list notes/ --at 7").await, "notes/deep/plan\nnotes/todo\n");
     assert!(output("diff --at 7").await.starts_with("replaced\tindex\tarchive/todo\ndeleted"));
-    let patch = output("diff archive/ --at 7 --patch").await;
-    assert!(patch.contains("\n-hay\n") && patch.contains("\n+oats\n"), "{patch}");
+    assert_contains(&output("diff archive/ --at 7 --patch").await, &["\n-hay\n", "\n+oats\n"]);
     let file = ranch.dir().join("then.jsonl");
     output(&format!("export {} --as-of 7", file.display())).await;
     assert!(std::fs::read_to_string(file).unwrap().contains("grow"));

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::{BINARY, refusal, stdout};
+use crate::support::{BINARY, assert_contains, refusal, stdout};
 
 /// A command that runs a script of this repository.
 fn script(name: &str) -> Command {
@@ -80,8 +80,7 @@ fn units_name_the_installed_binary_whatever_its_path() {
     install.env("RANCH_BINARY", program(dir.path(), "ranch", "")).env("DESTDIR", dir.path());
     stdout(&install.env("PREFIX", "/opt/r&d|1").output().unwrap());
     let unit = dir.path().join("opt/r&d|1/lib/systemd/system/ranch-node.service");
-    let unit = fs::read_to_string(unit).unwrap();
-    assert!(unit.contains("ExecStart=/opt/r&d|1/bin/ranch "), "{unit}");
+    assert_contains(&fs::read_to_string(unit).unwrap(), &["ExecStart=/opt/r&d|1/bin/ranch "]);
 }
 
 #[test]

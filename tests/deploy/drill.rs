@@ -1,6 +1,7 @@
 //! `ranch-chaos drill` against a deployed cluster, through a real sshd.
 
 use super::{Machines, WAIT_UNTIL_HEALTHY, after_init, assert_fails, output_of};
+use crate::support::assert_contains;
 
 const DRILL: &str = "ranch-chaos drill --hold-s 5 --rate 60 --report /tmp/report";
 const SSH: &str = "--ssh 'ssh root@{}'";
@@ -39,8 +40,7 @@ fn a_drill_is_safe_and_notices_failures() {
         output_of(machines, "desk", "grep 'NO EFFECT' /tmp/report/verdict.txt");
         assert!(!output_of(machines, "desk", "ranch tenant list").contains("drill"));
 
-        let watched = output_of(machines, "desk", WATCH);
-        assert!(watched.contains("outage  ranch3") && watched.contains("passed"), "{watched}");
+        assert_contains(&output_of(machines, "desk", WATCH), &["outage  ranch3", "passed"]);
         output_of(machines, "ranch3", "systemctl stop ranch-node");
         fails(&format!("{SSH} --yes"), "ranch3 is down. Nothing was changed");
     });

@@ -6,6 +6,7 @@ use super::{
     Machines, OWN_CA, START_SSHD, WAIT_UNTIL_HEALTHY, assert_fails, follow, json, output_of,
     with_a_client, with_machines,
 };
+use crate::support::assert_contains;
 
 pub const UPGRADE: &str = "ranch upgrade --ssh 'ssh root@{}' --binary";
 
@@ -74,9 +75,7 @@ pub fn goes_forward_and_back(machines: &Machines) {
     let status = json(machines, "desk", "ranch status --json || true");
     assert_eq!(status["nodes"][0]["duty"], "serving", "the node stays drained");
     let printed = output_of(machines, "desk", OBSTRUCT);
-    for line in ["retrying for", "ranch2: waiting for the package manager"] {
-        assert!(printed.contains(line), "{printed}");
-    }
+    assert_contains(&printed, &["retrying for", "ranch2: waiting for the package manager"]);
     all_run(machines, "~/ranch-binary");
 }
 

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, load};
 use crate::support::programs::skip;
-use crate::support::{BINARY, metric_values, start_and_wait, wait_until_formed};
+use crate::support::{BINARY, assert_contains, metric_values, start_and_wait, wait_until_formed};
 
 /// Size of a node's disk, a tenth of which is reserved.
 const DISK_MIB: u64 = 1_024;
@@ -182,8 +182,7 @@ async fn fill_and_free_all_disks(check_time: fn(Duration, Duration)) {
     assert_eq!(client.write("p", AT, "more").await.unwrap().status, 507);
     check_time(asked.elapsed(), Duration::from_secs(1));
     assert_eq!(client_ro.read("p", "1.1.1/1.1.1/1.1.7").await.unwrap().text().len(), 10_000);
-    let refused = ranch.add_tenant("late").await.unwrap_err().to_string();
-    assert!(refused.contains("507"), "{refused}");
+    assert_contains(&ranch.add_tenant("late").await.unwrap_err().to_string(), &["507"]);
     let gone = client.delete("p", "1.1.1/1.1.1/1.1.9").await.unwrap();
     assert_eq!(gone.status, 200, "a full disk does not prevent deletes: {}", gone.text());
     assert_eq!(client_ro.read("p", "1.1.1/1.1.1/1.1.9").await.unwrap().status, 404);

@@ -8,7 +8,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::failover::{LIMIT, TENANT, judge, leader_and_follower, wait_until_healthy};
-use crate::support::{full_load, ranch_with, start_and_wait, wait_for_status};
+use crate::support::{
+    full_load, judge_without_failures, ranch_with, start_and_wait, wait_for_status,
+};
 
 /// R6: no request fails because a follower is killed.
 #[tokio::test]
@@ -20,9 +22,7 @@ async fn no_request_fails_because_of_a_killed_follower() {
     running.progress(300, LIMIT).await.expect("requests succeed");
     ranch.node(follower).unwrap().start().unwrap();
     wait_until_healthy(&ranch).await;
-    running.progress(50, LIMIT).await.expect("requests succeed");
-    assert_eq!(running.failed(), 0, "no request failed");
-    judge(&ranch, running).await;
+    judge_without_failures(&ranch, running).await;
 }
 
 /// R1, R2, R3: all nodes are killed at once, under load and without.

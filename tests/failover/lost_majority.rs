@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{
     BINARY, assert_contains, assert_refused, cli, command, files_below, kill, launch, parse_json,
-    refusal, stdout, text, wait_for_status, wait_until_applied,
+    refusal, stdout, text, wait_for_status, wait_until, wait_until_applied,
 };
 
 pub(crate) const PHEXT: &str = "notes";
@@ -243,9 +243,7 @@ async fn scrolls_that_are_set_aside_are_reported_and_can_be_imported() {
     let (one, other) = (followers.next().unwrap(), followers.next().unwrap());
     kill(&mut ranch, &[one, other]);
     let recover = format!("recover --lost {one},{other}");
-    until("a plan", LIMIT, async || run(&ranch, &recover).await.status.success().then_some(()))
-        .await
-        .unwrap();
+    wait_until("a plan", async || run(&ranch, &recover).await.status.success()).await;
     let _purge = command(&ranch, ["tenant", "purge", "ann", "--yes"]).spawn().unwrap();
     let mut admin = ranch.client(Some(ADMIN_KEY));
     let is_purging = async || {

@@ -13,7 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::failover::lost_majority::run;
 use crate::failover::{LIMIT, TENANT, wait_until_healthy};
-use crate::support::{admin, as_admin, launch, refusal, routers, small_ranch, stdout, text};
+use crate::support::{
+    admin, as_admin, launch, refusal, routers, small_ranch, stdout, text, wait_until,
+};
 
 /// The part of each URL that must not appear anywhere.
 const SECRET: &str = "s3cr3t-topic";
@@ -82,8 +84,8 @@ impl Webhook {
     }
 
     pub async fn expect(&self, code: &str, subject: &str, events: &[&str]) {
-        let arrived = async || (self.events(code, subject).len() >= events.len()).then_some(());
-        until(&format!("{events:?} for {code} {subject}"), LIMIT, arrived).await.unwrap();
+        let arrived = async || self.events(code, subject).len() >= events.len();
+        wait_until(&format!("{events:?} for {code} {subject}"), arrived).await;
         assert_eq!(self.events(code, subject), events, "{code} {subject}");
     }
 
@@ -91,7 +93,7 @@ impl Webhook {
     pub async fn wait_for_heartbeats(&self) {
         let count = || self.accepted.lock().iter().filter(|it| it.0.starts_with("GET")).count();
         let goal = count() + 3;
-        until("heartbeats", LIMIT, async || (count() >= goal).then_some(())).await.unwrap();
+        wait_until("heartbeats", async || count() >= goal).await;
     }
 }
 

@@ -3,10 +3,9 @@
 use http::Method;
 use ranch_chaos::Ranch;
 use ranch_chaos::client::resource;
-use ranch_chaos::wait::until;
 
 use crate::failover::{LIMIT, TENANT, leader_and_follower, wait_until_healthy};
-use crate::support::{ranch_with, small_ranch, start_and_wait};
+use crate::support::{ranch_with, small_ranch, start_and_wait, wait_until};
 
 const TEXT: &str = "the-text-of-a-note";
 
@@ -69,8 +68,7 @@ async fn the_level_debug_shows_the_phases_of_every_request() {
     }
     assert_eq!(lines(&ranch.router().log(), "quick", " forwarding "), 1);
     let has_client = |line: &str| line.contains("id=\"quick\"") && line.contains("client=127.");
-    let logged = async || ranch.router().log().lines().any(has_client).then_some(());
-    until("the request's line", LIMIT, logged).await.unwrap();
+    wait_until("the request's line", async || ranch.router().log().lines().any(has_client)).await;
     for (name, log) in ranch.logs() {
         assert!(!log.contains(TEXT) && !log.contains(&key), "{name}: {log}");
     }

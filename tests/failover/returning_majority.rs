@@ -6,7 +6,8 @@ use ranch_chaos::{Layout, Ranch};
 use crate::failover::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{
-    assert_refused, cli, kill, launch, refusal, stdout, wait_for_log, wait_until_applied,
+    assert_refused, cli, kill, launch, refusal, stdout, wait_for_log, wait_until,
+    wait_until_applied,
 };
 
 const PREPARE: &str = "recover --name node1 --yes";
@@ -37,7 +38,7 @@ async fn wait_until_stored(ranch: &Ranch, field: &str, after_ms: i64) {
             std::fs::read_to_string(file).unwrap_or_default().parse().unwrap();
         stored.get(field).and_then(toml::Value::as_integer) > Some(after_ms)
     };
-    until(field, LIMIT, async || OTHERS.iter().any(has_stored).then_some(())).await.unwrap();
+    wait_until(field, async || OTHERS.iter().any(has_stored)).await;
 }
 
 #[tokio::test]

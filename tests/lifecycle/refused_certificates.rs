@@ -17,7 +17,9 @@ use crate::lifecycle::LIMIT;
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refusals::cluster_state;
 use crate::lifecycle::tls::{certs, secure};
-use crate::support::{as_admin, binary, cli, run_until_logged, stdout, text, wait_for_log};
+use crate::support::{
+    as_admin, binary, cli, run_until_logged, stdout, text, wait_for_log, wait_until,
+};
 
 /// Credentials of the process `stem`, from the certificates in `dir`.
 pub fn security_of(dir: &Path, stem: &str, identity: &Identity) -> Security {
@@ -51,8 +53,7 @@ pub fn soon() -> Instant {
 /// Waits for a link to node 1.
 pub async fn wait_for_link(links: &Links, lane: Lane) -> Arc<ranch_net::link::Link> {
     let link = links.get(NodeId(1), lane).unwrap();
-    let probe = async || link.is_connected().then_some(());
-    until("a link", LIMIT, probe).await.unwrap();
+    wait_until("a link", async || link.is_connected()).await;
     link
 }
 

@@ -200,8 +200,8 @@ async fn ranch_up_does_not_restart_a_removed_node() {
     assert!(up.up.stop(LIMIT).await.unwrap().success(), "{}", up.up.log());
     up.up.start().unwrap();
     ready(&mut up.up, 2).await;
-    let left = async || (up.up.log().matches(words).count() >= 2).then_some(());
-    until("the node not to be restarted again", LIMIT, left).await.unwrap();
+    let left = async || up.up.log().matches(words).count() >= 2;
+    wait_until("the node not to be restarted again", left).await;
     assert!(up.up.stop(LIMIT).await.unwrap().success(), "{}", up.up.log());
 }
 
@@ -316,8 +316,8 @@ async fn a_rolling_restart_stops_at_the_first_problem_and_continues_there() {
     let kill = format!("kill -9 $(cat {}/{{}}.pid)", services.deployment.dir.path().display());
     let failed = refusal(&restart(&["2", "node3", "--wait-s=1"], &kill).await);
     assert!(failed.contains("node2 did not become healthy within 1 s"), "{failed}");
-    let is_down = async || (services.of_nodes("state").await == ["up", "down", "up"]).then_some(());
-    until("only node2 to be down", LIMIT, is_down).await.unwrap();
+    let is_down = async || services.of_nodes("state").await == ["up", "down", "up"];
+    wait_until("only node2 to be down", is_down).await;
     assert_refused(&restart(&["node1"], &working).await, &["no node was stopped"]);
     assert_eq!(services.of_nodes("boot_id").await[0], before[0]);
 

@@ -5,11 +5,10 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ranch_chaos::wait::until;
 use tokio::process::{Child, Command};
 
 use super::{Setup, files, read, save};
-use crate::support::{binary, refusal, text};
+use crate::support::{binary, refusal, text, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -20,7 +19,7 @@ pub fn start(setup: &Setup, folder: &Path, options: &[&str]) -> Child {
 }
 
 pub async fn wait_for(folder: &Path, path: &str, text: &str) {
-    until(path, LIMIT, async || (read(folder, path) == text).then_some(())).await.unwrap();
+    wait_until(path, async || read(folder, path) == text).await;
 }
 
 #[tokio::test]

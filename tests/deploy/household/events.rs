@@ -8,6 +8,7 @@ use super::{Household, checks};
 use crate::deploy::machines::NAMES;
 use crate::deploy::paste;
 use crate::deploy::upgrade::{MAKE_BINARIES, UPGRADE};
+use crate::support::assert_contains;
 
 const BINARY: &str = "usr/local/bin/ranch";
 
@@ -258,8 +259,7 @@ impl Household<'_> {
     fn try_broken_binary(&mut self) {
         let task = Task { on: "desk", line: &format!("{UPGRADE} /tmp/broken"), duration_s: 15.0 };
         self.operator.start_and_interrupt(task, &self.members);
-        let refusal = self.operator.run(task).unwrap_err();
-        assert!(refusal.contains("runs its previous binary again"), "{refusal}");
+        assert_contains(&self.operator.run(task).unwrap_err(), &["runs its previous binary again"]);
         self.assert_version();
     }
 

@@ -20,7 +20,7 @@ use tokio::process::Command;
 use super::{pack, path, releases, unpack};
 use crate::failover::notifications::Webhook;
 use crate::lifecycle::LIMIT;
-use crate::support::{BINARY, parse_json, server_process, stdout};
+use crate::support::{BINARY, parse_json, server_process, stdout, wait_until};
 
 const ARCHIVE: &str = "machine.tar.gz";
 /// The text files that contain the directory or an address.
@@ -278,8 +278,8 @@ async fn the_machine_of_a_release_serves_its_laptop_and_admits_another_one() {
         site.wait_for_nodes(2).await;
         // A new router presents the links from replaced CAs once it has the cluster metadata.
         let login = format!("login https://{},https://{}", new.listen, second.listen);
-        let logs_in = async || site.try_run("laptop", &login).await.status.success().then_some(());
-        until("the laptop to trust both routers", LIMIT, logs_in).await.unwrap();
+        let logs_in = async || site.try_run("laptop", &login).await.status.success();
+        wait_until("the laptop to trust both routers", logs_in).await;
         router.kill().unwrap();
         assert_eq!(site.run("laptop", "read hello.txt").await, "Hello");
     }

@@ -14,7 +14,7 @@ use super::{
 use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
-use crate::support::{assert_contains, cli, stdout};
+use crate::support::{assert_contains, cli, stdout, wait_until};
 
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
@@ -44,8 +44,8 @@ async fn assert_waits_for_node_3(growing: &mut GrowingRanch, contents: &Contents
     assert!(refused.status == 503 && refused.text().contains("upgraded"), "{}", refused.text());
     assert!(!growing.ranch.is_ready().await);
     let node = growing.ranch.node(1).unwrap();
-    let is_logged = async || node.log().contains("it waits for node3. Start").then_some(());
-    until("a warning about node 3", LIMIT, is_logged).await.unwrap();
+    let is_logged = async || node.log().contains("it waits for node3. Start");
+    wait_until("a warning about node 3", is_logged).await;
 }
 
 /// Asserts that the cluster serves its data, at a version from which it can still go back.
@@ -145,8 +145,8 @@ async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
     let key = growing.ranch.add_tenant("busy").await.unwrap();
     let running = support::load(&growing.ranch, "busy", &key, 91).await;
     let previous = growing.ranch.node(2).unwrap();
-    let has_offered = async || previous.log().contains("to the preferred replica").then_some(());
-    until("node 2 to offer a leadership to node 1", LIMIT, has_offered).await.unwrap();
+    let has_offered = async || previous.log().contains("to the preferred replica");
+    wait_until("node 2 to offer a leadership to node 1", has_offered).await;
     running.progress(200, LIMIT).await.expect("requests succeed");
     assert_eq!(growing.status().await.unwrap()["cluster_version"], SERVED_MIN - 1);
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use http::Method;
 use ranch_chaos::client::resource;
-use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +14,9 @@ use super::{
     NODE_DIRS, Release, install, last_release, pack, previous_binary, releases, succeeded, unpack,
 };
 use crate::lifecycle::LIMIT;
-use crate::support::{BINARY, cli, kill, start_and_wait, stdout, wait_for_log, wait_until_applied};
+use crate::support::{
+    BINARY, cli, kill, start_and_wait, stdout, wait_for_log, wait_until, wait_until_applied,
+};
 
 const ARCHIVE: &str = "snapshot.tar.gz";
 const PHEXT: &str = "barn";
@@ -72,7 +73,7 @@ pub async fn add(binary: &str, into: &Path) -> Snapshot {
     // Nothing reports a purge.
     tokio::time::sleep(PURGED).await;
     ranch.node(3).unwrap().start().unwrap();
-    until("a saved stage", LIMIT, async || has_stage(ranch.dir()).then_some(())).await.unwrap();
+    wait_until("a saved stage", async || has_stage(ranch.dir())).await;
     // The first table appears before the stage is durable, so the receiver must not be killed.
     kill(&mut ranch, &[1, 2]);
     assert!(ranch.node(3).unwrap().stop(LIMIT).await.unwrap().success());
