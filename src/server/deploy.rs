@@ -20,7 +20,7 @@ use ranch_cli::restart::{Admin, Rolling};
 use ranch_cli::{output, prompt};
 use ranch_config::Config;
 use ranch_machines::safety::blocking_reason;
-use ranch_machines::ssh::Ssh;
+use ranch_machines::ssh::{Ssh, SshError};
 use ranch_platform::plural::counted;
 use ranch_platform::text_file;
 use ranch_proto::join_secret;
@@ -161,7 +161,7 @@ async fn connect<'a>(
     let (mut failures, mut busy) = (Vec::new(), Vec::new());
     for node in fleet.config.nodes.iter().map(target).collect::<Vec<_>>() {
         let mut facts = fleet.greet(&node).await;
-        if !has_sudo && facts.as_ref().is_err_and(ranch_cli::ssh::SshError::lacks_root) {
+        if !has_sudo && facts.as_ref().is_err_and(SshError::lacks_root) {
             (fleet, has_sudo) = (fleet_with(args.ssh.with_sudo()), true);
             facts = fleet.greet(&node).await;
         }

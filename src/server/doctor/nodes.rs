@@ -1,7 +1,7 @@
 //! Checks the configuration, and determines which of its nodes run on this machine.
 
-use ranch_cli::error::CliError;
 use ranch_config::{Config, NodeConfig};
+use ranch_connection::ConnectionError;
 use ranch_connection::local::LocalConfig;
 use ranch_platform::plural::counted;
 
@@ -18,7 +18,7 @@ pub struct ThisMachine {
 }
 
 /// Finding for an invalid configuration.
-pub fn bad_configuration(error: &CliError) -> Finding {
+pub fn bad_configuration(error: &ConnectionError) -> Finding {
     let remedy = "correct it; the ranch.toml shipped with Ranch documents every key";
     Finding::problem("config", error.to_string(), remedy)
 }

@@ -310,7 +310,7 @@ fn is_free(addr: std::net::SocketAddr) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ranch_cli::options::{AdminKeyArg, LocalArgs};
+    use ranch_connection::options::{AdminKeyArg, LocalArgs};
 
     fn plan(dir: &Path, key: Option<&str>) -> Plan {
         let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("ranch.toml");

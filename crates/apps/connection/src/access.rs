@@ -150,11 +150,11 @@ impl Request<'_> {
         let (name, url) = (name.to_owned(), context.urls.to_string());
         if !context.urls.overlaps(access.router.url()) {
             let given = access.router.url().to_owned();
-            return Err(ConnectionError::OtherAddress { name, own: url, given }.into());
+            return Err(ConnectionError::OtherAddress { name, own: url, given });
         }
         if Role::of_key(context.is_admin) != self.role {
             let needed = if context.is_admin { "the key of a tenant" } else { "an admin key" };
-            return Err(ConnectionError::OtherRole { name, needed, url }.into());
+            return Err(ConnectionError::OtherRole { name, needed, url });
         }
         Ok(access.with_context(&name, context, self.args))
     }

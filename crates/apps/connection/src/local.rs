@@ -183,7 +183,7 @@ fn is_running(process: &str) -> bool {
 }
 
 /// Whether a URL without a path has an address of this machine.
-pub fn is_url_of_this_machine(url: &str) -> bool {
+pub(crate) fn is_url_of_this_machine(url: &str) -> bool {
     is_this_machine(url.split_once("://").map_or(url, |(_, addr)| addr))
 }
 

@@ -107,21 +107,23 @@ impl UrlArgs {
     }
 
     /// Returns these arguments with `url`, unless they have an address.
+    #[must_use]
     pub fn or_url(&self, url: &str) -> Self {
         self.with_url(self.url.as_deref().unwrap_or(url))
     }
 
-    pub fn with_url(&self, url: &str) -> Self {
+    pub(crate) fn with_url(&self, url: &str) -> Self {
         Self { url: Some(url.to_owned()), ..self.clone() }
     }
 
     /// Returns these arguments with `trust`, unless they already say how to verify the router.
+    #[must_use]
     pub fn or_trust(self, trust: Option<Trust>) -> Self {
         Self { stored_trust: self.stored_trust.or(trust), ..self }
     }
 
     /// Returns these arguments with a context's CA. A pin never applies to another context's key.
-    pub fn trusting(self, name: &str, context: &Context, is_url_given: bool) -> Self {
+    pub(crate) fn trusting(self, name: &str, context: &Context, is_url_given: bool) -> Self {
         let trust = |text| Trust::Pem { name: format!("the context {name}"), text };
         let stored_trust = context.ca.clone().map(trust);
         let is_decided = self.ca.is_some() || matches!(self.stored_trust, Some(Trust::Pinned(_)));

@@ -12,6 +12,7 @@ pub(crate) const JSON: &str = "application/json";
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 #[derive(Clone)]
+#[must_use]
 pub struct Call {
     pub method: Method,
     /// Path with its query, relative to the router's address.

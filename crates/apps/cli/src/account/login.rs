@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -21,7 +20,7 @@ use ranch_connection::contexts::{Context, ContextError, Contexts};
 use ranch_connection::options::{DeadlineArgs, parse_secret};
 use ranch_connection::pinned::{PINNED_MARK, ca_id, to_pem};
 use ranch_http_client::{ClientError, Http, Trust, api, is_loopback_url};
-use ranch_net::tls::{Certificate, CertificateId, certificates};
+use ranch_net::tls::{CertificateId, certificates};
 use ranch_platform::text_file;
 use ranch_proto::api_key::Secret;
 use ranch_terminal::notice;

@@ -134,9 +134,9 @@ pub async fn run(args: SearchArgs) -> Result<(), CliError> {
         }
         if !output::is_json() {
             if found.next.is_none()
-                && let Some(notice) = page.meaning.as_ref().and_then(describe)
+                && let Some(message) = page.meaning.as_ref().and_then(describe)
             {
-                notice(&notice);
+                notice(&message);
             }
             for hit in &page.results {
                 output::styled_line(&line(hit, is_coloured(), with_similarity))?;

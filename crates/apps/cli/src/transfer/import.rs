@@ -132,7 +132,7 @@ impl Policy {
 
 /// Format of a file of scrolls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Format {
+pub enum Format {
     /// Phext text.
     Phext,
     /// One JSON object per line: `p` (the phext, optional), `c`, and `text` or, for a file,
@@ -368,7 +368,7 @@ fn parse_target(text: &str) -> Result<String, String> {
 
 /// Totals of what is imported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Totals {
+pub struct Totals {
     scrolls: u64,
     bytes: u64,
     /// Scrolls that contain U+FFFD, which indicates that text was lost in an earlier conversion.
