@@ -122,7 +122,7 @@ pub async fn run(mut args: DeployArgs) -> Result<(), CliError> {
         let refused = |it: Refusal| if round == 0 { unchanged(&it) } else { it.into() };
         let plan = Plan::new(&config, &machines).map_err(refused)?;
         if let Some(status) = &plan.status {
-            binary.check(&status.clone().into())?;
+            binary.check(status)?;
         }
         let lines = plan.lines();
         if round == 0 || lines.len() > plan.needing(&[Action::ForgetSecret]).len() {
