@@ -116,8 +116,7 @@ impl Endpoint {
         let key = config.key_file.as_ref().map(|path| {
             let failed =
                 |detail: String| invalid("key_file", format!("{}: {detail}", path.display()));
-            let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-            let text = text_file::decode(&bytes).map_err(|error| failed(error.to_string()))?;
+            let text = text_file::read(path).map_err(|error| failed(error.to_string()))?;
             let key = text.trim();
             if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
                 return Err(failed("it must contain the key and nothing else".to_owned()));

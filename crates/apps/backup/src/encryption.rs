@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ranch_api::secrets::BACKUP_KEY_PREFIX;
 use ranch_platform::atomic_file;
+use ranch_platform::text_file::{self, TextFileError};
 use ranch_proto::hex;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -51,8 +52,12 @@ impl EncryptionKey {
 
     /// Parses a key file's contents. Messages name `path` as their source.
     pub(crate) fn decode(bytes: &[u8], path: &Path) -> Result<Self, BackupError> {
-        let key = parse(bytes).and_then(|key| Self::derive(&key, path));
-        key.ok_or_else(|| BackupError::KeyFileMalformed { path: path.to_owned() })
+        let malformed = || BackupError::KeyFileMalformed { path: path.to_owned() };
+        let text = text_file::decode(bytes).map_err(|error| match error {
+            TextFileError::NotUtf8 { .. } => malformed(),
+            error => BackupError::file("read the key file", path)(io::Error::other(error)),
+        })?;
+        parse(&text).and_then(|key| Self::derive(&key, path)).ok_or_else(malformed)
     }
 
     /// The secret itself, as in a key file.
@@ -108,13 +113,8 @@ impl EncryptionKey {
     }
 }
 
-/// Accepts the file as editors save it: with white space, a byte order mark, or as UTF-16.
-fn parse(bytes: &[u8]) -> Option<[u8; KEY_BYTES]> {
-    let marks: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-    let text = marks.iter().find_map(|mark| bytes.strip_prefix(*mark)).unwrap_or(bytes);
-    let digits = text.iter().filter(|byte| **byte != 0 && !byte.is_ascii_whitespace());
-    let digits: String = digits.map(|byte| char::from(*byte)).collect();
-    hex::decode(&digits)?.try_into().ok()
+fn parse(text: &str) -> Option<[u8; KEY_BYTES]> {
+    hex::decode(&text.split_ascii_whitespace().collect::<String>())?.try_into().ok()
 }
 
 fn random<const N: usize>() -> Result<[u8; N], BackupError> {

@@ -15,7 +15,7 @@ use crate::transfer::import::folder::FolderFile;
 /// recorded. Other contents stay as they are.
 pub fn decoded(contents: &Fingerprint) -> Fingerprint {
     if let Fingerprint::Small(bytes) = contents
-        && let Ok(text) = text_file::decode_marked(bytes)
+        && let Ok(text) = text_file::decode_contents(bytes)
     {
         return Fingerprint::Small(text.into_owned().into());
     }

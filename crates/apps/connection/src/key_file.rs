@@ -1,6 +1,5 @@
 //! Files with keys, which only their owner can read.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -11,13 +10,11 @@ use crate::ConnectionError;
 
 /// Reads the key in `path`; `None` if the file does not exist.
 pub fn read(path: &Path) -> Result<Option<Secret>, ConnectionError> {
-    let text = match fs::read(path) {
+    let text = match text_file::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(ConnectionError::file("read", path)(error)),
     };
-    let text = text_file::decode(&text).map_err(std::io::Error::other);
-    let text = text.map_err(ConnectionError::file("read", path))?;
     if text.trim().is_empty() {
         return Err(ConnectionError::EmptyKeyFile { path: path.to_owned() });
     }

@@ -68,7 +68,8 @@ impl Ignore {
     /// ignored folder, and the next scan would upload the folder.
     pub fn parse(file: &[u8], naming: Naming) -> Result<Self, SyncError> {
         let invalid = |line, reason| SyncError::IgnoreFile { line, reason };
-        let text = text_file::decode_marked(file).map_err(|error| invalid(1, error.to_string()))?;
+        let text =
+            text_file::decode_contents(file).map_err(|error| invalid(1, error.to_string()))?;
         if text.contains('\0') {
             return Err(invalid(1, "the file is not text; save it as UTF-8".to_owned()));
         }

@@ -9,7 +9,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use memchr::memmem::Finder;
-use ranch_platform::text_file::{UTF8_MARK, Utf16};
+use ranch_platform::text_file;
 use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 use regex_automata::meta::Regex;
 use regex_automata::util::syntax;
@@ -189,10 +189,7 @@ impl Secrets {
 /// Removes the byte order mark and all zero bytes. That turns ASCII in UTF-16 into plain ASCII,
 /// also where a shell has appended UTF-16 to another encoding.
 fn narrowed(contents: &[u8]) -> Cow<'_, [u8]> {
-    let text = match Utf16::marked(contents) {
-        Some(_) => &contents[2..],
-        None => contents.strip_prefix(UTF8_MARK).unwrap_or(contents),
-    };
+    let text = &contents[text_file::mark_bytes(contents)..];
     if memchr::memchr(0, text).is_none() {
         return text.into();
     }

@@ -124,8 +124,7 @@ impl Config {
             None => Self::default(),
             Some(path) => {
                 let read = |source| ConfigError::Read { path: path.to_owned(), source };
-                let text = std::fs::read(path).map_err(read)?;
-                let text = text_file::decode(&text).map_err(std::io::Error::other).map_err(read)?;
+                let text = text_file::read(path).map_err(read)?;
                 is_generated = text.starts_with(own_address::GENERATED);
                 Self::parse_unchecked(&text).map_err(|error| {
                     if error::looks_like_json(&text) {

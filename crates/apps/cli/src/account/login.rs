@@ -21,7 +21,7 @@ use ranch_connection::options::{DeadlineArgs, parse_secret};
 use ranch_connection::pinned::{PINNED_MARK, ca_id, to_pem};
 use ranch_http_client::{ClientError, Http, Trust, api, is_loopback_url};
 use ranch_net::tls::{CertificateId, certificates};
-use ranch_platform::text_file;
+use ranch_platform::text_file::{self, TextFileError};
 use ranch_proto::api_key::Secret;
 use ranch_terminal::notice;
 
@@ -237,8 +237,7 @@ fn parse_address(text: &str) -> Result<Address, &'static str> {
 /// The certificates in a file, as a PEM text. The file may also contain a private key.
 fn read_ca(path: &Path) -> Result<String, ClientError> {
     let error = |reason: String| ClientError::Ca { by: path.display().to_string(), reason };
-    let bytes = std::fs::read(path).map_err(|it| error(it.to_string()))?;
-    let text = text_file::decode(&bytes).map_err(|it| error(it.to_string()))?;
+    let text = text_file::read(path).map_err(|it| error(it.to_string()))?;
     Ok(to_pem(&certificates(path, text.as_bytes()).map_err(|it| error(it.to_string()))?))
 }
 
@@ -288,14 +287,16 @@ async fn ask_for_key(http: &Http, kept: Option<String>) -> Result<Option<Secret>
         prompt::first_line()
     };
     let bytes = bytes.map_err(|error| LoginError::Key { reason: error.to_string() })?;
-    // Without its zero bytes and its byte order mark, a key in UTF-16 is ASCII.
-    let bytes: Vec<u8> = bytes.into_iter().filter(|byte| *byte != 0).collect();
-    let marks: [&[u8]; 3] = [text_file::UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
-    let text = marks.into_iter().find_map(|mark| bytes.strip_prefix(mark)).unwrap_or(&bytes);
+    let text = text_file::decode_lossy(&bytes);
+    if text.contains('\0') {
+        return Err(LoginError::Key { reason: TextFileError::Nul.to_string() }.into());
+    }
+    // A line in UTF-16 ends after the first half of its line feed.
+    let text = text.trim_end_matches(char::REPLACEMENT_CHARACTER);
     if text.trim_ascii().is_empty() {
         return Ok(None);
     }
-    let key = parse_secret(&String::from_utf8_lossy(text));
+    let key = parse_secret(text);
     Ok(key.map(Some).map_err(|reason| LoginError::Key { reason: reason.to_owned() })?)
 }
 

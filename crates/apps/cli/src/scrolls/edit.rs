@@ -188,7 +188,7 @@ fn as_saved(text: &[u8], original: &[u8]) -> Result<Bytes, EditError> {
     if original.starts_with(text_file::UTF8_MARK) && text.starts_with(text_file::UTF8_MARK) {
         return Ok(Bytes::copy_from_slice(text));
     }
-    Ok(text_file::decode_marked(text)?.into_owned().into())
+    Ok(text_file::decode_contents(text)?.into_owned().into())
 }
 
 /// Writes a text that is based on `revision`, and keeps the scroll's expiry.

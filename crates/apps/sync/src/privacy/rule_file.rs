@@ -199,6 +199,6 @@ pub fn exclusions(file: &[u8]) -> Vec<String> {
 
 /// A comment in another encoding does not spoil the rules.
 pub fn lines_of(file: &[u8]) -> Vec<String> {
-    let text = text_file::decode_marked(file).unwrap_or_else(|_| String::from_utf8_lossy(file));
+    let text = text_file::decode_lossy(file);
     patterns::lines(text.trim_start_matches('\u{feff}')).map(|it| it.trim_end().into()).collect()
 }

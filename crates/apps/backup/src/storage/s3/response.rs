@@ -53,12 +53,7 @@ impl Response {
         let media_type = self.header("content-type").unwrap_or_default().to_ascii_lowercase();
         self.status.is_success()
             && media_type.starts_with("text/html")
-            && self
-                .body
-                .strip_prefix(b"\xEF\xBB\xBF")
-                .unwrap_or(&self.body)
-                .trim_ascii()
-                .starts_with(b"<")
+            && ranch_platform::text_file::decode_lossy(&self.body).trim_ascii().starts_with('<')
             && self.element("IsTruncated").or_else(|| self.element("AccessKeyId")).is_none()
     }
 

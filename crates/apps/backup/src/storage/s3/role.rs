@@ -189,9 +189,9 @@ impl Role {
 }
 
 fn read_token(file: &Path) -> Result<String, String> {
-    let text = std::fs::read_to_string(file)
+    let text = ranch_platform::text_file::read(file)
         .map_err(|error| format!("cannot read the token file {}: {error}", file.display()))?;
-    match text.trim_start_matches('\u{feff}').trim() {
+    match text.trim() {
         "" => Err(format!("the token file {} is empty", file.display())),
         token => Ok(token.to_owned()),
     }

@@ -209,7 +209,7 @@ fn profile(profile: &str, variable: Variables<'_>) -> Result<Credentials, String
         || std::env::home_dir().unwrap_or_default().join(".aws").join("credentials"),
         PathBuf::from,
     );
-    let text = std::fs::read_to_string(&file)
+    let text = ranch_platform::text_file::read(&file)
         .map_err(|error| format!("cannot read {} for AWS_PROFILE: {error}", file.display()))?;
     let values = section(&text, profile);
     complete(|name| values.get(name).map(|value| (*value).to_owned())).ok_or_else(|| {
@@ -232,7 +232,7 @@ fn complete(value: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
 /// The values of one section of an INI file.
 fn section<'a>(text: &'a str, name: &str) -> HashMap<&'a str, &'a str> {
     let heading = format!("[{name}]");
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     let lines = lines.skip_while(|line| *line != heading).skip(1);
     let pairs =
         lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));

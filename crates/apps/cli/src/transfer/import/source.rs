@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ranch_api::secrets::Secrets;
 use ranch_http_client::api::{self, Attributes, Contents};
-use ranch_platform::text_file::{self, UTF8_MARK, Utf16};
+use ranch_platform::text_file::{self, UTF8_MARK};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::{
     Checksum, DEFAULT_PHEXT, PhextReader, PhextWriter, SCROLL_BYTES_MAX, find_delimiter,
@@ -111,12 +111,12 @@ impl Input {
         if beginning == UTF8_MARK {
             return Ok(self.slice(UTF8_MARK.len() as u64, u64::MAX));
         }
-        if Utf16::marked(&beginning).is_none() {
+        if text_file::mark_bytes(&beginning) == 0 {
             return Ok(self);
         }
         let mut text = Vec::new();
         self.open()?.read_to_end(&mut text)?;
-        let text = text_file::decode_marked(&text).map_err(io::Error::other)?;
+        let text = text_file::decode_contents(&text).map_err(io::Error::other)?;
         Self::copy_of(text.as_bytes())
     }
 
@@ -422,7 +422,7 @@ fn payload_of(
     if input.len() > IN_MEMORY_BYTES_MAX {
         let large = input.source().map_err(read_error)?;
         let start = large.read(0..UTF8_MARK.len() as u64).map_err(read_error)?;
-        let is_marked = start == UTF8_MARK || Utf16::marked(&start).is_some();
+        let is_marked = text_file::mark_bytes(&start) > 0;
         if !(is_marked && may_be_decoded)
             && (may_be_file || payload::is_text(&large).map_err(read_error)?)
         {
@@ -435,7 +435,7 @@ fn payload_of(
     }
     let mut bytes = Vec::new();
     input.read_to_end(&mut bytes).map_err(read_error)?;
-    let contents = match text_file::decode_marked(&bytes) {
+    let contents = match text_file::decode_contents(&bytes) {
         Ok(text) if text.is_empty() => return Ok(None),
         Ok(text) if find_delimiter(text.as_bytes()).is_none() => Contents::new(text.into_owned()),
         _ if may_be_file => Contents::new(bytes),

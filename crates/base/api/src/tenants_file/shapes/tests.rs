@@ -93,7 +93,8 @@ fn parses_the_file_of_sqs_gateway() {
                 [[tenants]]\ntoken = \"key-1\"\nname = \"alice\"\nport = 1337\n\
                 phext = \"alice\"\n\n\
                 [[tenants]]\ntoken = \"key-2\"\nname = \"bob\"\nactive = false\nquota_mb = inf\n";
-    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let marked = format!("\u{feff}{text}");
+    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for text in [text.as_bytes(), &utf16] {
         let contents = parse(text).unwrap();
         assert_eq!(ids(&contents), ["alice", "bob"]);
