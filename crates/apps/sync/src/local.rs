@@ -168,7 +168,8 @@ pub trait Local {
     ) -> Result<Scan, SyncError>;
 
     /// A left-out folder with notes or private files is not packed if it has at most this number of
-    /// files. People edit such files in place, which changes no folder.
+    /// files. It costs little to know their contents, and then deleting one holds back no new file
+    /// but its copy.
     fn small_folder_files(&self) -> usize {
         256
     }

@@ -30,6 +30,10 @@ const OWN_PREFIX: &str = ".ranch-";
 /// Files in which Obsidian and other editors record their open tabs, in a hidden folder.
 const WINDOW_STATES: [&str; 4] =
     ["workspace", "workspace.json", "workspace-mobile.json", "workspace.xml"];
+/// Folders that package managers and build tools fill and empty. People write nothing in them.
+const GENERATED: &str = "
+    node_modules bower_components vendor Pods site-packages venv .venv .tox __pycache__
+    target build _build dist obj coverage _site .next .nuxt .svelte-kit .gradle .terraform .cache";
 /// Maximum length of the extension in the name of a conflict copy, in bytes.
 const EXTENSION_BYTES_MAX: usize = 16;
 
@@ -160,6 +164,11 @@ pub fn is_window_state(path: &str) -> bool {
 /// Whether a path is in a folder such as `.trash`, in which editors keep deleted files.
 pub fn is_in_trash(path: &str) -> bool {
     folders_of(path).any(|folder| canonical(file_name(folder)).starts_with(".trash"))
+}
+
+/// Whether a path is in a folder such as `node_modules`, whose files come and go in bulk.
+pub fn is_generated(path: &str) -> bool {
+    folders_of(path).any(|folder| GENERATED.split_whitespace().any(|it| it == file_name(folder)))
 }
 
 /// The last word of a path.

@@ -16,8 +16,6 @@ use crate::selection::Selection;
 const KEPT_S: u64 = 365 * 86_400;
 /// The same, if the mark of its folder still covers its path. Build output comes and goes in bulk.
 const KEPT_IN_FOLDER_S: u64 = 86_400;
-/// If more files vanish together, a program has removed them, and no person has moved them.
-const MOVED_FILES_MAX: usize = 10;
 /// Bytes at the start of a file that identify its contents, together with its size.
 const SAMPLE_BYTES: usize = 4_096;
 /// Bytes of a text that identify it after an edit.
@@ -140,10 +138,29 @@ pub struct Missing<'a> {
     samples: HashMap<u64, Kind>,
     /// The notes and private files that have just vanished, and whether each is a plain note.
     excerpts: HashMap<u64, (Kind, bool)>,
-    /// The same excerpts, with the names of their files.
-    named_excerpts: HashSet<(u64, &'a str)>,
+    /// The excerpts of these and of all packed files, with the names of their files.
+    named_excerpts: HashMap<(u64, &'a str), Kind>,
     /// The same files, because an edit may leave no excerpt, and all missing secrets.
     names: HashMap<&'a str, Kind>,
+    /// The files that have just vanished with unknown contents. Any new file of their type may be
+    /// a copy.
+    types: HashMap<FileType, Kind>,
+}
+
+/// What a copy has in common with its original, whatever its name and its contents are.
+#[derive(PartialEq, Eq, Hash)]
+enum FileType {
+    /// The original is a note, and the copy is any text.
+    Text,
+    /// In lower case; empty if the name has none.
+    Extension(String),
+}
+
+impl FileType {
+    fn by_extension(path: &str) -> Self {
+        let extension = names::file_name(path).rsplit_once('.').map_or("", |(_, it)| it);
+        Self::Extension(extension.to_lowercase())
+    }
 }
 
 impl Memory {
@@ -179,23 +196,7 @@ impl Memory {
         private.map(|(path, mark)| ((names::file_name(path), mark.size), path.as_str())).collect()
     }
 
-    /// The samples and paths of the packed files that have just vanished, by their names.
-    pub fn vanished_packed(&self) -> HashMap<&str, HashMap<u64, &str>> {
-        let mut by_name = HashMap::<_, HashMap<_, _>>::new();
-        let marks = self.vanished.iter().filter_map(|path| self.marks.get_key_value(path));
-        for (path, mark) in marks.filter(|(_, it)| it.may_be_edited && it.sample != 0) {
-            by_name.entry(names::file_name(path)).or_default().insert(mark.sample, path.as_str());
-        }
-        by_name
-    }
-
-    /// The kind of a note or private file that has just vanished from a path.
-    pub fn vanished_note(&self, path: &str) -> Option<Kind> {
-        let kind = self.kind_at(path).filter(|_| self.vanished.contains(path));
-        kind.filter(|kind| *kind >= Kind::Private || names::is_document(path))
-    }
-
-    pub fn missing(&self, is_secret: impl Fn(&str) -> bool) -> Missing<'_> {
+    pub fn missing(&self, local: &impl Local, is_secret: impl Fn(&str) -> bool) -> Missing<'_> {
         let mut missing = Missing::default();
         for (path, mark) in self.marks.iter().filter(|(_, it)| it.missing_since_s.is_some()) {
             let (kind, name) = (mark.kind(), names::file_name(path));
@@ -209,18 +210,28 @@ impl Memory {
             if mark.sample != 0 && (mark.id == 0 || self.path_of(mark.id) == Some(path.as_str())) {
                 missing.samples.insert(mark.sample, kind);
             }
-            // The sample may not match the file any more, so each weaker sign counts.
-            let is_unsure = mark.may_be_edited && self.vanished.len() <= MOVED_FILES_MAX;
-            let has_vanished =
-                (is_private || is_note || is_backup || is_unsure) && self.vanished.contains(path);
+            let is_gone = self.vanished.contains(path);
+            // Nobody has seen the last contents of a packed file. Only a tool's are of no concern.
+            let is_unsure = is_gone && mark.may_be_edited && !names::is_generated(path);
+            // A scan also misses the files of a huge folder that exceed its budget.
+            if is_unsure && local.read_start(path, 1).is_empty() {
+                let types = [Some(FileType::by_extension(path)), is_note.then_some(FileType::Text)];
+                for file_type in types.into_iter().flatten() {
+                    let strongest = missing.types.entry(file_type).or_insert(kind);
+                    *strongest = kind.max(*strongest);
+                }
+            }
+            let has_vanished = is_gone && (is_private || is_note || is_backup || is_unsure);
             if has_vanished && mark.excerpt != 0 {
-                let is_plain_note = is_note && !is_secret(path) && !is_unsure;
+                let is_plain_note = is_note && !is_secret(path);
                 missing.excerpts.insert(mark.excerpt, (kind, is_plain_note));
-                missing.named_excerpts.insert((mark.excerpt, name));
+            }
+            if (has_vanished || (is_gone && mark.may_be_edited)) && mark.excerpt != 0 {
+                missing.named_excerpts.insert((mark.excerpt, name), kind);
             }
             // The trash and git-ignored folders are emptied in bulk, and have common names.
-            let is_bulk = names::is_in_trash(path)
-                || (!is_private && !is_unsure && self.folder_around(path).is_some());
+            let is_bulk =
+                names::is_in_trash(path) || (!is_private && self.folder_around(path).is_some());
             if (has_vanished && !is_bulk) || (is_private && !is_note && is_secret(path)) {
                 missing.names.insert(name, kind);
             }
@@ -407,29 +418,29 @@ impl Memory {
 impl Missing<'_> {
     /// The mark of a missing file that this one equals. If it `is_new`, it may also be an edit.
     pub fn find(&self, local: &impl Local, path: &str, file: &Stat, is_new: bool) -> Option<Kind> {
-        let named = self.names.get(names::file_name(path));
-        let named = named.filter(|_| is_new && names::gitignore_folder(path).is_none());
-        if self.samples.is_empty() {
+        let name = names::file_name(path);
+        let may_be_guessed = is_new && names::gitignore_folder(path).is_none();
+        let named = self.names.get(name).filter(|_| may_be_guessed);
+        if self.samples.is_empty() && self.types.is_empty() {
             return named.copied();
         }
-        let may_be_edit = is_new && !self.excerpts.is_empty();
+        let may_be_edit = is_new && !self.named_excerpts.is_empty();
         // An edit may have added text above the excerpt.
         let start = local.read_start(path, SAMPLE_BYTES * if may_be_edit { 4 } else { 1 });
         let windows = start.windows(EXCERPT_BYTES).take_while(|_| may_be_edit);
         // Notes with different names that share a line usually come from one template.
         let may_be_new_note = names::is_document(path) && !names::is_in_trash(path);
         let edited = windows.map(xxh3_64).filter_map(|excerpt| {
-            let (kind, was_note) = self.excerpts.get(&excerpt)?;
-            let has_same_name = self.named_excerpts.contains(&(excerpt, names::file_name(path)));
-            (has_same_name || !(*was_note && may_be_new_note)).then_some(kind)
+            let any = self.excerpts.get(&excerpt).filter(|it| !(it.1 && may_be_new_note));
+            any.map(|(kind, _)| kind).max(self.named_excerpts.get(&(excerpt, name)))
         });
-        edited.chain(named).chain(self.samples.get(&sample(&start, file.size))).copied().max()
+        let is_text = names::is_document(path) || !start.contains(&0);
+        let types = [Some(FileType::by_extension(path)), is_text.then_some(FileType::Text)];
+        let types = types.iter().flatten().filter(|_| may_be_guessed && file.size > 0);
+        let alike = types.filter_map(|file_type| self.types.get(file_type));
+        let equal = self.samples.get(&sample(&start, file.size));
+        edited.chain(named).chain(alike).chain(equal).copied().max()
     }
-}
-
-/// The [`sample`] of a file as it is now.
-pub fn read_sample(local: &impl Local, path: &str, file: &Stat) -> u64 {
-    sample(&local.read_start(path, SAMPLE_BYTES), file.size)
 }
 
 /// A hash of a file's size and start. It is 0 for an empty file, which resembles no other.

@@ -7,7 +7,7 @@ use super::facts_of;
 use crate::local::{Local, Stat};
 use crate::merge::TEXT_BYTES_MAX;
 use crate::names;
-use crate::privacy::memory::{Kind, Memory, read_sample};
+use crate::privacy::memory::{Kind, Memory};
 use crate::privacy::{Facts, Privacy, Verdict};
 use crate::trees::{Digest, Trees};
 
@@ -26,7 +26,8 @@ pub fn decide_all(
         }
     }
     let privacy = &*privacy;
-    let missing = LazyCell::new(|| privacy.memory.missing(|path| privacy.is_named_private(path)));
+    let missing =
+        LazyCell::new(|| privacy.memory.missing(local, |path| privacy.is_named_private(path)));
     let synced = || trees.iter().filter(|(_, row)| row.synced.is_some_and(|it| !it.is_suspended));
     let synced_paths = LazyCell::new(|| {
         let with_ids = synced().filter(|(_, row)| row.file_id != 0);
@@ -44,7 +45,6 @@ pub fn decide_all(
         let digest = || Digest::of(&local.read_start(path, TEXT_BYTES_MAX));
         synced_paths.contains_key(&stat.id) || synced_digests.contains(&digest())
     };
-    let copied = LazyCell::new(|| copied_folders(&privacy.memory, local, trees, files));
     let guess = |path: &str, stat: &Stat| {
         let by_folder = || {
             let (to, from) = names::folders_of(path).find_map(|it| renamed.get_key_value(it))?;
@@ -53,12 +53,7 @@ pub fn decide_all(
         let is_trashed = stat.id == 0
             && names::is_in_trash(path)
             && synced_names.contains(&(names::file_name(path), stat.size));
-        // A packed file may no longer resemble its mark, but its neighbours show its old path.
-        let by_neighbours = word_starts(path).filter_map(|start| {
-            let from = copied.get(&path[..start])?;
-            privacy.memory.vanished_note(&format!("{from}{}", &path[start..]))
-        });
-        by_folder().max(by_neighbours.max()).or(is_trashed.then_some(Kind::Shared))
+        by_folder().or(is_trashed.then_some(Kind::Shared))
     };
     let decide = |(path, stat): &(String, Stat)| {
         let row = trees.get(path);
@@ -121,27 +116,4 @@ fn renamed_folders<'a>(
     }
     renamed.retain(|to, from| trees.below(to).next().is_none() && !local.has_folder(from));
     renamed.into_iter().map(|(to, from)| (to, from.to_owned())).collect()
-}
-
-/// The earlier beginning of some new paths, as the copies of packed files that have just vanished
-/// show it. Each beginning is empty or ends with `/`.
-fn copied_folders<'a>(
-    memory: &'a Memory,
-    local: &impl Local,
-    trees: &Trees,
-    files: &'a [(String, Stat)],
-) -> HashMap<&'a str, &'a str> {
-    let vanished = memory.vanished_packed();
-    let pair = |(path, stat): &'a (String, Stat)| {
-        let named = vanished.get(names::file_name(path)).filter(|_| !trees.get(path).is_tracked());
-        let old = *named?.get(&read_sample(local, path, stat))?;
-        let starts = word_starts(path).rev().zip(word_starts(old).rev());
-        let (to, from) = starts.take_while(|(to, from)| path[*to..] == old[*from..]).last()?;
-        Some((&path[..to], &old[..from]))
-    };
-    files.iter().filter_map(pair).collect()
-}
-
-fn word_starts(path: &str) -> impl DoubleEndedIterator<Item = usize> {
-    std::iter::once(0).chain(names::folders_of(path).map(|folder| folder.len() + 1))
 }

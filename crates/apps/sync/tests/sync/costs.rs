@@ -4,7 +4,7 @@ use std::fs;
 use std::rc::Rc;
 
 use ranch_sync::names::Naming;
-use ranch_sync::{Options, Outcome};
+use ranch_sync::{Options, Outcome, Problem};
 
 use crate::world::folder::{DiskFolder, Folder as _};
 use crate::world::{CLIENT, MemoryFolder, Syncable, World};
@@ -27,15 +27,15 @@ fn scrolls<F: Syncable>(world: &World<F>) -> Vec<String> {
     world.tenant.borrow().files().into_keys().filter(|it| it != ".gitignore").collect()
 }
 
-/// A note, and the ignored folder `deps` with 300 files in 30 subfolders. Also returns the number
-/// of files outside that folder.
-fn with_ignored_folder(rule_file: &str) -> (Rc<World<DiskFolder>>, usize) {
+/// A note, and an ignored folder with 300 notes in 30 subfolders. Also returns the number of files
+/// outside that folder.
+fn with_ignored_folder(rule_file: &str, top: &str) -> (Rc<World<DiskFolder>>, usize) {
     let world = World::<DiskFolder>::new(0, Naming::default());
     let save = |path: &str, text: &str| world.machines[0].folder.save(path, text.as_bytes(), true);
-    assert!(save(rule_file, "deps/\n") && save("a.md", "public"));
+    assert!(save(rule_file, &format!("{top}/\n")) && save("a.md", "public"));
     for number in 0..300 {
         let text = format!("The file number {number:03} of a package has this one long line.\n");
-        save(&format!("deps/p{}/lib/{}.md", number / 10, number % 10), &text);
+        save(&format!("{top}/p{}/lib/{}.md", number / 10, number % 10), &text);
     }
     let outside = 1 + usize::from(rule_file == ".gitignore");
     settle(&world, outside);
@@ -45,7 +45,7 @@ fn with_ignored_folder(rule_file: &str) -> (Rc<World<DiskFolder>>, usize) {
 #[test]
 fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
     for rule_file in RULE_FILES {
-        let (world, outside) = with_ignored_folder(rule_file);
+        let (world, outside) = with_ignored_folder(rule_file, "deps");
         assert_eq!(sync(&world).problems.contains_key("deps"), rule_file == ".gitignore");
         let (folder, at) =
             (&world.machines[0].folder, |it: &str| world.machines[0].folder.path().join(it));
@@ -74,30 +74,57 @@ fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
 }
 
 #[test]
-fn a_rewritten_note_stays_out_if_it_is_copied_and_deleted_with_many_others() {
-    for rule_file in RULE_FILES {
-        let (world, outside) = with_ignored_folder(rule_file);
+fn a_skipped_file_stays_out_if_it_is_rewritten_copied_and_deleted() {
+    let cases = [
+        ("deps/p1/lib/0.md", "new.md", "deps/p1/lib/0.md"),
+        ("deps/p1/lib/0.md", "letters/new", "deps/p1/"),
+        ("deps/p1/pay.csv", "table.CSV", "deps/"),
+    ];
+    for (rule_file, (from, to, deleted)) in RULE_FILES.iter().flat_map(|it| cases.map(|c| (it, c)))
+    {
+        let (world, outside) = with_ignored_folder(rule_file, "deps");
         let folder = &world.machines[0].folder;
-        fs::write(folder.path().join("deps/p1/lib/0.md"), "rewritten").unwrap();
+        folder.save("deps/p1/pay.csv", b"1,2", true);
         settle(&world, outside);
-        for (path, contents) in folder.files() {
-            if let Some(rest) = path.strip_prefix("deps/").filter(|it| it.starts_with("p1")) {
-                folder.save(&format!("old/{rest}"), &contents, true);
-                folder.delete(&path);
-            }
+        fs::write(folder.path().join(from), "rewritten").unwrap();
+        settle(&world, outside);
+        folder.save(to, b"rewritten", true);
+        for path in folder.files().keys().filter(|it| it.starts_with(deleted)) {
+            folder.delete(path);
         }
-        folder.save("old/own.md", b"public too", true);
-        folder.save("other/0.md", b"public as well", true);
+        folder.save("photo.png", b"\x89PNG\0", true);
+        let problem = sync(&world).problems.remove(to);
+        assert_eq!(scrolls(&world), ["a.md", "photo.png"], "{rule_file}: {to}");
+        let Some(Problem::Remembered { rule }) = problem else { panic!("{to}: {problem:?}") };
+        folder.save("later.md", b"public too", true);
         sync(&world);
-        // The name of a private file that has vanished holds back a new one anywhere.
-        let count = 2 + usize::from(rule_file == ".gitignore");
-        assert_eq!(scrolls(&world), ["a.md", "old/own.md", "other/0.md"][..count], "{rule_file}");
+        assert_eq!(scrolls(&world), ["a.md", "later.md", "photo.png"], "{rule_file}: {to}");
+        folder.set_ignore_file(&format!("deps/\n{rule}\n"));
+        sync(&world);
+        assert!(world.tenant.borrow().files().contains_key(to), "{rule_file}: {to}");
+    }
+}
+
+#[test]
+fn the_files_that_a_build_tool_deletes_hold_back_only_their_copies() {
+    for (rule_file, top) in RULE_FILES.iter().flat_map(|it| [(it, "node_modules"), (it, "target")])
+    {
+        let (world, outside) = with_ignored_folder(rule_file, top);
+        let (folder, path) = (&world.machines[0].folder, format!("{top}/p1/lib/0.md"));
+        let longer = [&folder.files()[&path], &b"more"[..]].concat();
+        fs::write(folder.path().join(path), &longer).unwrap();
+        settle(&world, outside);
+        fs::remove_dir_all(folder.path().join(top)).unwrap();
+        folder.save("0.md", &longer, true);
+        folder.save("b.md", b"public too", true);
+        sync(&world);
+        assert_eq!(scrolls(&world), ["a.md", "b.md"], "{rule_file}: {top}");
     }
 }
 
 #[test]
 fn released_and_synced_files_in_an_ignored_folder_keep_syncing() {
-    let (world, _) = with_ignored_folder(".gitignore");
+    let (world, _) = with_ignored_folder(".gitignore", "deps");
     let folder = &world.machines[0].folder;
     folder.save("deps/p1/lib/own.js", b"1", true);
     sync(&world);
@@ -126,7 +153,7 @@ fn released_and_synced_files_in_an_ignored_folder_keep_syncing() {
 
 #[test]
 fn a_skipped_file_still_shows_that_a_rule_is_correct() {
-    let (world, _) = with_ignored_folder(".gitignore");
+    let (world, _) = with_ignored_folder(".gitignore", "deps");
     let folder = &world.machines[0].folder;
     folder.set_ignore_file("*.pdf\n");
     folder.save("deps/p9/lib/manual.pdf", b"manual", true);
@@ -147,9 +174,10 @@ fn a_small_private_folder_is_examined_for_edits() {
         settle(&world, 1);
     }
     folder.save("copy.md", b"second", true);
+    folder.save("public.md", b"public", true);
     folder.delete("Diary/today.md");
     sync(&world);
-    assert!(scrolls(&world).is_empty());
+    assert_eq!(scrolls(&world), ["public.md"]);
 }
 
 /// The path from which the last move has taken a scroll.
