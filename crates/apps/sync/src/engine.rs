@@ -3,6 +3,16 @@
 //! A run may be interrupted at any point. Before the engine writes a file or scroll, it stores its
 //! intent; afterwards, it stores the new synced version. A [held](crate::holds) path does not stop
 //! the other paths. Large files wait in a [queue], and move between the runs.
+//!
+//! The [`Engine`] only decides the order. Each of its parts owns its state, and each step gets only
+//! the parts that it needs:
+//!
+//! - [`SyncedFolder`] has the files, the stored state, and the paths that are held or left out.
+//! - [`Tenant`] has the connection, and follows the changes.
+//! - [`Guard`] has the questions about mass changes.
+//! - [`Transfers`] has the large files on their way.
+//!
+//! [`FileActions`], [`Downloads`] and [`ScrollActions`] carry out the planned steps.
 
 mod background;
 mod claims;
@@ -13,42 +23,41 @@ mod guard;
 mod hints;
 mod intents;
 mod locks;
+mod lookups;
+mod losses;
 mod origins;
 mod overwrites;
-mod pull;
+mod planning;
 mod queue;
-mod rearrange;
 mod reporter;
 mod rules;
-mod scan;
-mod transfer;
+mod scroll_actions;
+mod synced_folder;
+mod tenant;
 
 use std::collections::BTreeMap;
 
 use ranch_api::secrets::Secrets;
-use ranch_proto::Coordinate;
 
 use crate::error::{Asked, SyncError};
-use crate::holds::{Holds, Until, attempt};
+use crate::holds::Until;
 use crate::local::{Failure, Local};
-use crate::merge::TEXT_BYTES_MAX;
-use crate::plan::{self, Action, Origin};
-use crate::protection::Protection;
-use crate::remote::{Identity, Remote};
-use crate::report::{Event, Outcome, Problem, Progress};
+use crate::names;
+use crate::plan::{self, Action};
+use crate::remote::{Changes, Remote};
+use crate::report::{Event, Explanation, Outcome, Problem, Progress};
 use crate::selection::Selection;
 use crate::state::{Location, State};
-use crate::{in_use, names};
+use background::{Transfers, queued};
 pub use guard::Deletions;
 use guard::Guard;
-use hints::Hints;
-use queue::Queue;
 use reporter::Reporter;
+use scroll_actions::ScrollActions;
+use synced_folder::{Downloads, FileActions, SyncedFolder};
+use tenant::Tenant;
 
 /// Maximum plans that one run carries out.
 const ROUNDS_MAX: usize = 12;
-/// Maximum times that a run waits for files to stop disappearing.
-const WAITS_MAX: usize = 100;
 
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -72,47 +81,40 @@ pub struct Options {
 type Steps = Vec<(Action, String)>;
 
 pub struct Engine<L, R> {
-    local: L,
-    remote: R,
-    state: State,
-    pub options: Options,
-    identity: Identity,
-    /// The part of the local tree that may be outdated.
-    stale: Selection,
-    protection: Protection,
-    holds: Holds,
+    options: Options,
+    folder: SyncedFolder<L>,
+    tenant: Tenant<R>,
     guard: Guard,
-    queue: Queue,
-    hints: Hints,
+    transfers: Transfers,
     reporter: Reporter,
 }
 
 impl<L: Local, R: Remote> Engine<L, R> {
     pub fn new(
-        mut local: L,
+        local: L,
         remote: R,
-        mut state: State,
+        state: State,
         options: Options,
         report: impl FnMut(Event<'_>) + 'static,
     ) -> Result<Self, SyncError> {
-        state.head.follows_gitignore |= state.location().is_none();
-        let memory = std::mem::take(&mut state.memory);
-        let mut protection = Protection::new(&mut local, memory, state.head.follows_gitignore)?;
-        protection.exempt_synced_files(&local, &mut state);
         Ok(Self {
-            protection,
-            local,
-            remote,
-            state,
+            folder: SyncedFolder::new(local, state, &options)?,
+            tenant: Tenant::new(remote, &options),
             options,
-            identity: Identity::default(),
-            stale: Selection::ALL,
-            holds: Holds::default(),
             guard: Guard::default(),
-            queue: Queue::default(),
-            hints: Hints::default(),
+            transfers: Transfers::default(),
             reporter: Reporter::new(report),
         })
+    }
+
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    pub fn set_options(&mut self, options: Options) {
+        self.folder.set_options(&options);
+        self.tenant.set_options(&options);
+        self.options = options;
     }
 
     /// Calls `show` before the transfers of each round, and whenever bytes have arrived.
@@ -123,7 +125,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Brings both sides into step. The first run scans the whole folder, and later ones scan what
     /// [`Engine::invalidate`] has named.
     pub async fn run(&mut self) -> Result<Outcome, SyncError> {
-        self.connect().await?;
+        connect::connect(&mut self.folder, &mut self.tenant, &mut self.options).await?;
         let result = self.run_rounds_and_transfers().await;
         let mut outcome = self.end_run(result)?;
         if outcome.questions.is_empty() { Ok(outcome) } else { Err(outcome.questions.remove(0)) }
@@ -132,7 +134,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// As [`Engine::run`], for a watch. It holds a mass change instead of failing, and leaves slow
     /// transfers to [`Engine::continue_transfers`].
     pub async fn run_promptly(&mut self) -> Result<Outcome, SyncError> {
-        self.connect().await?;
+        connect::connect(&mut self.folder, &mut self.tenant, &mut self.options).await?;
         let result = self.run_rounds(true).await;
         self.end_run(result)
     }
@@ -140,45 +142,86 @@ impl<L: Local, R: Remote> Engine<L, R> {
     fn end_run(&mut self, is_settled: Result<bool, SyncError>) -> Result<Outcome, SyncError> {
         let result = is_settled.map(|is_settled| self.outcome(is_settled));
         if let Ok(outcome) = &result {
-            self.end_guarded_run(!outcome.questions.is_empty());
+            let has_questions = !outcome.questions.is_empty();
+            guard::end_run(&mut self.folder.state, &mut self.options, has_questions);
         }
         // What has been done is also stored after an error.
-        let saved = self.save();
+        let saved = self.folder.save();
         let outcome = result?;
         saved?;
-        self.hints = Hints::default();
-        if !self.options.dry_run {
-            let is_interrupted = |it: &Problem| matches!(it, Problem::Interrupted { .. });
-            let may_continue = self.is_transferring() || !outcome.is_settled;
-            if !may_continue && !outcome.problems.values().any(is_interrupted) {
-                self.local.discard_downloads();
-            }
-            let bases = || self.state.trees.iter().filter_map(|(_, row)| row.synced);
-            let sizes = bases().map(|base| base.size).filter(|size| *size <= TEXT_BYTES_MAX as u64);
-            self.local.clean_up(sizes.sum(), || bases().map(|base| base.digest).collect());
-        }
+        self.tenant.hints.clear();
+        let is_interrupted = |it: &Problem| matches!(it, Problem::Interrupted { .. });
+        let has_work = self.is_transferring() || !outcome.is_settled;
+        self.folder.clean_up(has_work || outcome.problems.values().any(is_interrupted));
         Ok(outcome)
+    }
+
+    /// Scans the outdated part of the folder. Returns whether a run may have new work to do.
+    pub fn scan(&mut self) -> Result<bool, SyncError> {
+        self.folder.scan()
+    }
+
+    /// Whether changes need a run. The engine's own uploads do not.
+    pub(crate) fn is_news(&self, changes: &Changes) -> bool {
+        !changes.changes.iter().all(|change| tenant::is_synced(&self.folder.state.trees, change))
+    }
+
+    /// Whether uploads or downloads remain from the last run.
+    pub fn is_transferring(&self) -> bool {
+        !self.transfers.is_empty()
+    }
+
+    /// Moves bytes until [`Engine::continue_transfers`] has something to do. It may be cancelled.
+    pub async fn wait_for_transfers(&mut self) {
+        self.transfers.wait(&mut self.reporter).await;
+    }
+
+    /// Carries out some of the remaining transfers. The last run must have succeeded.
+    pub async fn continue_transfers(&mut self) -> Result<(), SyncError> {
+        self.transfers.advance(&mut self.folder, &mut self.tenant, &mut self.reporter).await
+    }
+
+    /// Why a file is or is not synced, as of the last run. The file need not exist.
+    pub fn explain(&mut self, path: &str) -> Explanation {
+        self.folder.explain(path)
     }
 
     /// Makes the next scan look at these paths.
     pub fn invalidate(&mut self, paths: &Selection) {
-        self.stale.extend(paths);
+        self.folder.invalidate(paths);
     }
 
     /// Makes the next run try failed actions again, and returns whether there are any.
     pub fn forget_failures(&mut self) -> bool {
-        self.holds.forget_failures()
+        self.folder.holds.forget_failures()
     }
 
     /// The revision up to which the engine knows the changes of the tenant.
     pub fn cursor(&self) -> u64 {
-        self.state.head.cursor
+        self.folder.state.head.cursor
     }
 
     /// The conflict copies in the folder, as of the last scan.
     pub fn conflict_copies(&self) -> impl Iterator<Item = &str> {
-        let files = self.state.trees.iter().filter(|(_, row)| row.local.is_some());
+        let files = self.folder.state.trees.iter().filter(|(_, row)| row.local.is_some());
         files.map(|(path, _)| path).filter(|path| names::is_conflict_copy(path))
+    }
+
+    /// The paths that are held or left out, even if the last run has stopped over a question.
+    pub fn problems(&self) -> BTreeMap<String, Problem> {
+        self.folder.protection.problems(&self.folder.state.trees, &self.folder.holds)
+    }
+
+    /// The files that are synced although git ignores them, with the rules that list them.
+    pub fn synced_despite_git(&self) -> BTreeMap<String, String> {
+        self.folder.protection.synced_despite_git(&self.folder.state.trees)
+    }
+
+    /// Each file that stays behind unexpectedly. The [problems](Self::problems) may only have its
+    /// folder.
+    pub fn stopped_files(&self) -> BTreeMap<String, Problem> {
+        let stopped = self.folder.protection.stopped(&self.folder.state.trees);
+        stopped.map(|(path, verdict)| (path.clone(), verdict.problem(path))).collect()
     }
 
     /// Returns whether nothing is left to do.
@@ -194,7 +237,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 self.wait_for_transfers().await;
                 self.continue_transfers().await?;
             }
-            self.pull().await?;
+            self.tenant.pull(&mut self.folder.state).await?;
         }
         self.give_up();
         Ok(false)
@@ -203,11 +246,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// Returns whether nothing is left to do, apart from the queue.
     async fn run_rounds(&mut self, holds_questions: bool) -> Result<bool, SyncError> {
         for _ in 0..ROUNDS_MAX {
-            self.fetch_rules().await?;
-            self.scan()?;
-            if self.resolve_intents().await? {
-                self.fetch_rules().await?;
-                self.scan()?;
+            rules::fetch(&mut self.folder, &mut self.tenant).await?;
+            self.folder.scan()?;
+            if intents::resolve(&mut self.folder, &mut self.tenant).await? {
+                rules::fetch(&mut self.folder, &mut self.tenant).await?;
+                self.folder.scan()?;
             }
             let mut steps = self.next_steps(holds_questions).await?;
             let guarded = if holds_questions { Ok(()) } else { self.guard.check() };
@@ -216,7 +259,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 // These steps change only the state, and the next plan has their consequences.
                 let is_silent = |(action, _): &(Action, _)| *action < Action::RemoveLocal;
                 if !steps.iter().any(is_silent) {
-                    steps.sort_by_cached_key(|(action, path)| self.queued(action, path));
+                    steps.sort_by_cached_key(|(action, path)| {
+                        queued(&self.tenant, &self.folder.state.trees, action, path)
+                    });
                     self.carry_out_all(&steps).await?;
                     return guarded.map(|()| true);
                 }
@@ -225,20 +270,18 @@ impl<L: Local, R: Remote> Engine<L, R> {
                 continue;
             }
             guarded?;
-            self.holds.raced.clear();
-            self.defer(&mut steps).await;
-            let trees = &self.state.trees;
-            let sizes =
-                steps.iter().filter_map(|(it, path)| it.transferred_bytes(&trees.get(path)));
-            self.reporter.begin_round(&self.queue, sizes);
-            if steps.is_empty() && self.stale.is_empty() {
+            self.folder.holds.raced.clear();
+            self.transfers
+                .defer(&mut self.folder, &mut self.tenant, &mut self.reporter, &mut steps)
+                .await;
+            if steps.is_empty() && self.folder.is_scanned() {
                 return Ok(true);
             }
             if steps.is_empty() {
-                self.local.wait_for_editors().await;
+                self.folder.wait_for_editors().await;
             }
             self.carry_out_all(&steps).await?;
-            self.pull().await?;
+            self.tenant.pull(&mut self.folder.state).await?;
         }
         self.give_up();
         Ok(false)
@@ -246,141 +289,50 @@ impl<L: Local, R: Remote> Engine<L, R> {
 
     /// Names the paths that keep the sync from settling.
     fn give_up(&mut self) {
-        for path in std::mem::take(&mut self.holds.raced) {
-            self.fail(&path, Failure::Problem(Problem::KeepsChanging));
+        for path in std::mem::take(&mut self.folder.holds.raced) {
+            self.folder.fail(&path, Failure::Problem(Problem::KeepsChanging));
         }
     }
 
     /// Plans the next round.
     async fn next_steps(&mut self, holds_questions: bool) -> Result<Steps, SyncError> {
-        self.holds.release(|_, until, _| until == Until::Round);
-        let mut steps = self.plan_confirmed().await?;
-        if self.spare_locks(&steps).await? {
-            steps = self.plan(&BTreeMap::new());
+        let Self { options, folder, tenant, guard, transfers, reporter } = self;
+        folder.holds.release(|_, until, _| until == Until::Round);
+        let mut steps = planning::confirmed_steps(folder, tenant.identity(), options).await?;
+        if locks::spare(folder, &mut tenant.remote, reporter, &steps).await? {
+            steps = planning::steps(folder, tenant.identity(), options, &BTreeMap::new());
         }
-        if self.hold_excluded(&steps).await? {
-            steps = self.plan(&BTreeMap::new());
+        if exclusions::hold(folder, &mut tenant.remote, &steps).await? {
+            steps = planning::steps(folder, tenant.identity(), options, &BTreeMap::new());
         }
-        let origins = self.find_origins(&steps).await?;
-        if self.confirm_known(&steps) || !origins.is_empty() {
-            steps = self.plan(&origins);
+        let origins = origins::find(folder, tenant, &steps).await?;
+        if tenant.hints.confirm_known(folder, &steps) || !origins.is_empty() {
+            steps = planning::steps(folder, tenant.identity(), options, &origins);
         }
-        if self.hold_in_use(&steps) {
-            steps = self.plan(&origins);
+        if planning::hold_in_use(folder, &steps, options.deletions == Deletions::Undo) {
+            steps = planning::steps(folder, tenant.identity(), options, &origins);
         }
-        let undecided = self.guard(&mut steps).await?;
+        let undecided = guard.review(folder, tenant, transfers, options, &mut steps).await?;
         if holds_questions && !undecided.is_empty() {
-            self.hold_undecided(&undecided);
+            guard::hold_undecided(folder, &undecided);
             // The guard has replaced the steps that an answer undoes, and they must not return.
             let undone =
                 steps.extract_if(.., |it| matches!(it.0, Action::Forget | Action::Overrule(_)));
             let mut undone: BTreeMap<_, _> = undone.map(|(action, path)| (path, action)).collect();
-            steps = self.plan(&origins);
+            steps = planning::steps(folder, tenant.identity(), options, &origins);
             for (action, path) in &mut steps {
                 if let Some(undo) = undone.remove(path) {
                     *action = undo;
                 }
             }
         }
-        self.plan_conflicts(&mut steps).await?;
-        self.plan_local_folders(&mut steps).await?;
-        self.plan_remote_folders(&mut steps).await?;
-        if self.local.naming().ignores_case && !self.options.dry_run {
-            plan::postpone_case_changes(&self.state.trees, &mut self.holds, &mut steps);
+        folders::plan_conflicts(folder, &mut tenant.remote, &mut steps).await?;
+        folders::plan_local(folder, &mut tenant.remote, &mut steps).await?;
+        folders::plan_remote(folder, tenant, &mut steps).await?;
+        if folder.local().naming().ignores_case && !options.dry_run {
+            plan::postpone_case_changes(&folder.state.trees, &mut folder.holds, &mut steps);
         }
         Ok(steps)
-    }
-
-    /// Holds the files that other programs use. Returns whether the steps are outdated.
-    fn hold_in_use(&mut self, steps: &Steps) -> bool {
-        let is_undoing = self.options.deletions == Deletions::Undo;
-        let steps = steps.iter().filter(|(it, _)| !(is_undoing && *it == Action::RemoveLocal));
-        let steps = steps.map(|(action, path)| (action, path.as_str()));
-        let held = in_use::find(&self.local, &self.state.trees, steps);
-        for (path, problem) in &held {
-            self.holds.add(path, Until::Round, problem.clone());
-        }
-        !held.is_empty()
-    }
-
-    /// Plans until missing files and changed rules have been seen twice.
-    async fn plan_confirmed(&mut self) -> Result<Steps, SyncError> {
-        let origins = BTreeMap::new();
-        let (mut steps, mut confirmed) = (self.plan(&origins), Vec::new());
-        // A file is briefly missing while an editor replaces it, and a scan misses a file that is
-        // moved meanwhile. So two scans must agree before a scroll is deleted or moved.
-        for _ in 0..WAITS_MAX {
-            let missing = steps.iter().filter_map(|(action, path)| match action {
-                Action::DeleteRemote if self.stays_undecided(path) => None,
-                Action::DeleteRemote => Some(path.clone()),
-                Action::MoveRemote { from, .. } => Some(from.clone()),
-                _ => None,
-            });
-            let missing: Vec<_> = missing.collect();
-            // The ignore file, too, can be missing or empty while it is saved.
-            let is_confirmed = !std::mem::take(&mut self.protection.has_new_rules)
-                && (missing.is_empty() || missing == confirmed);
-            if is_confirmed || self.options.dry_run {
-                break;
-            }
-            self.local.wait_for_editors().await;
-            self.stale = Selection::ALL;
-            self.scan()?;
-            (steps, confirmed) = (self.plan(&origins), missing);
-        }
-        Ok(steps)
-    }
-
-    /// The planned actions, without those that have failed or would fail.
-    fn plan(&mut self, origins: &BTreeMap<String, Origin>) -> Steps {
-        let trees = &self.state.trees;
-        self.protection.prepare(&self.local, trees, &self.holds);
-        let may_move =
-            &|to: &str| self.identity.may_write && !self.holds.refused_moves.contains(to);
-        let folder_id = &|path: &str| self.folder_id(path);
-        let plan = plan::plan(plan::Input {
-            trees,
-            protection: &self.protection,
-            holds: &self.holds,
-            origins,
-            naming: self.local.naming(),
-            may_move,
-            folder_id,
-        });
-        let mut steps: Steps =
-            plan.actions.into_iter().map(|(path, it)| (it, path.to_owned())).collect();
-        let mut blocked: Vec<_> =
-            plan.blocked.into_iter().map(|(path, it)| (path.to_owned(), it)).collect();
-        let is_planned =
-            |path: &str| steps.binary_search_by(|(_, it)| it.as_str().cmp(path)).is_ok();
-        self.holds.release(|path, until, _| match until {
-            Until::Change(tried) => !is_planned(path) || tried != attempt(&trees.get(path)),
-            _ => until == Until::Plan,
-        });
-        steps.retain(|(action, path)| {
-            if let Some(problem) = self.obstacle(action, path) {
-                blocked.push((path.clone(), problem));
-                return false;
-            }
-            !matches!(self.holds.until(path), Some(Until::Change(_)))
-        });
-        for (path, problem) in blocked {
-            self.holds.add(&path, Until::Plan, problem);
-        }
-        steps
-    }
-
-    /// Why an action must not be tried.
-    fn obstacle(&self, action: &Action, path: &str) -> Option<Problem> {
-        let is_creation = matches!(action, Action::Upload | Action::MoveRemote { .. });
-        let check_path = || Coordinate::of_path(&(self.options.location.prefix.clone() + path));
-        if (is_creation || *action == Action::DeleteRemote) && !self.identity.may_write {
-            Some(Problem::ReadOnlyKey)
-        } else if let Some(Err(error)) = is_creation.then(check_path) {
-            Some(Problem::InvalidPath { reason: error.to_string() })
-        } else {
-            self.held_back(action, path)
-        }
     }
 
     async fn carry_out_all(&mut self, steps: &Steps) -> Result<(), SyncError> {
@@ -394,77 +346,70 @@ impl<L: Local, R: Remote> Engine<L, R> {
     async fn carry_out(&mut self, steps: &[(Action, String)]) -> Result<(), SyncError> {
         let paths: Vec<_> = steps.iter().map(|(_, path)| path.as_str()).collect();
         let Some((action, path)) = steps.first() else { return Ok(()) };
+        let (folder, reporter) = (&mut self.folder, &mut self.reporter);
+        let tenant = &mut self.tenant;
         match action {
             Action::ReportConflict { copy } => {
                 for path in paths {
-                    self.reporter.event(Event::Conflict { path, copy });
+                    reporter.event(Event::Conflict { path, copy });
                 }
             }
-            Action::Forget => paths.iter().for_each(|path| self.forget(path)),
-            Action::Suspend(is_suspended) => self.suspend(&paths, *is_suspended),
-            Action::Overrule(side) => self.overrule(*side, &paths),
-            Action::Rebase { from } => self.move_synced(from, path, 0),
-            Action::RemoveLocal => self.remove_local(&paths)?,
-            Action::Evict => self.evict(&paths)?,
-            Action::SetAside => self.set_aside(&paths)?,
-            Action::AnnounceRemoval => self.announce_removals(&paths).await?,
-            Action::DeleteRemote => self.delete_remote(&paths).await?,
-            Action::MoveRemote { folders, .. } => {
-                self.move_remote(folders.as_ref().map(|it| &it.0), steps).await?;
+            Action::Forget => paths.iter().for_each(|path| folder.state.trees.forget(path)),
+            Action::Suspend(is_suspended) => folder.state.trees.suspend(&paths, *is_suspended),
+            Action::Overrule(side) => folder.state.trees.overrule(*side, &paths),
+            Action::Rebase { from } => folder.state.trees.move_synced(from, path, 0),
+            Action::RemoveLocal => FileActions::new(folder, reporter).remove(&paths)?,
+            Action::Evict => FileActions::new(folder, reporter).evict(&paths)?,
+            Action::SetAside => FileActions::new(folder, reporter).set_aside(&paths)?,
+            Action::AnnounceRemoval if self.options.dry_run => {}
+            Action::AnnounceRemoval => {
+                folders::announce_removals(&mut tenant.remote, &paths).await?;
             }
-            Action::Follow { from } => self.follow(from, path)?,
-            Action::MoveLocal { .. } => self.move_local(steps)?,
-            Action::RemoveFolder => paths.iter().for_each(|path| self.remove_folder(path)),
-            Action::SetExecutable(bit) => paths.iter().for_each(|it| self.set_executable(it, *bit)),
-            Action::Upload => self.upload(&paths).await?,
-            Action::Download => self.download(&paths).await?,
+            Action::DeleteRemote => {
+                ScrollActions::new(folder, tenant, reporter).delete(&paths).await?;
+            }
+            Action::MoveRemote { folders, .. } => {
+                let (prefix, moved) =
+                    (&self.options.location.prefix, folders.as_ref().map(|it| &it.0));
+                ScrollActions::new(folder, tenant, reporter)
+                    .move_scrolls(prefix, moved, steps)
+                    .await?;
+            }
+            Action::Follow { from } => FileActions::new(folder, reporter).follow(from, path)?,
+            Action::MoveLocal { .. } => FileActions::new(folder, reporter).move_files(steps)?,
+            Action::RemoveFolder => FileActions::new(folder, reporter).remove_folders(&paths),
+            Action::SetExecutable(bit) => {
+                let mut files = FileActions::new(folder, reporter);
+                for path in paths {
+                    files.set_executable(path, *bit);
+                }
+            }
+            Action::Upload => ScrollActions::new(folder, tenant, reporter).upload(&paths).await?,
+            Action::Download => {
+                Downloads::new(folder, reporter).download(&mut tenant.remote, &paths).await?;
+            }
         }
         Ok(())
     }
 
-    /// Records that an action had no effect.
-    fn fail(&mut self, path: &str, failure: Failure) {
-        match failure {
-            Failure::Changed => {
-                self.stale.add(path);
-                self.holds.raced.push(path.to_owned());
-            }
-            Failure::Problem(problem) => {
-                let tried = attempt(&self.state.trees.get(path));
-                self.holds.add(path, Until::Change(tried), problem);
-            }
-        }
-    }
-
-    fn save(&mut self) -> Result<(), SyncError> {
-        if self.options.dry_run {
-            return Ok(());
-        }
-        self.state.save(&mut self.local, &mut self.protection.privacy.memory)
-    }
-
-    /// The paths that are held or left out, even if the last run has stopped over a question.
-    pub fn problems(&self) -> BTreeMap<String, Problem> {
-        self.protection.problems(&self.state.trees, &self.holds)
-    }
-
     fn outcome(&mut self, is_settled: bool) -> Outcome {
         let mut problems = self.problems();
-        let repeats_last_run = self.state.remember_named(&problems);
-        let (mut files, mut withheld) = (0, self.protection.stopped(&self.state.trees).count());
-        for (path, row) in self.state.trees.iter() {
+        let repeats_last_run = self.folder.state.remember_named(&problems);
+        let (protection, trees) = (&mut self.folder.protection, &self.folder.state.trees);
+        let (mut files, mut withheld) = (0, protection.stopped(trees).count());
+        for (path, row) in trees.iter() {
             if row.synced.is_some_and(|synced| synced.is_hidden && !synced.is_suspended) {
                 problems.entry(path.to_owned()).or_insert(Problem::OutsideOfScope);
             } else if !row.has_change() {
                 files += 1;
             } else if row.synced.is_some_and(|synced| !synced.is_suspended)
-                || self.protection.secrets.contains_key(path)
+                || protection.secrets.contains_key(path)
             {
                 withheld += usize::from(problems.get(path).is_some_and(Problem::is_protection));
             }
         }
-        let questions = std::mem::take(&mut self.guard.questions);
-        let despite_git = std::mem::take(&mut self.protection.despite_git);
+        let questions = self.guard.take_questions();
+        let despite_git = std::mem::take(&mut protection.despite_git);
         Outcome { files, problems, despite_git, withheld, questions, repeats_last_run, is_settled }
     }
 }

@@ -13,14 +13,14 @@ use ranch_api::secrets::RULES_JSON;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::earlier::EarlierVersions;
+use crate::earlier::{EarlierVersions, fingerprint};
 use crate::error::SyncError;
 use crate::local::Local;
 use crate::names;
 use crate::privacy::memory::{self, Memory};
 use crate::remote::{FolderMove, Identity};
 use crate::report::Problem;
-use crate::trees::{Digest, LocalFile, Row, Synced, Trees};
+use crate::trees::{Digest, LocalFile, RemoteFile, Row, Synced, Trees};
 
 /// Version of the format.
 const FORMAT: u32 = 1;
@@ -282,7 +282,22 @@ impl State {
 
     /// Whether a watching sync has held changes for a person's decision.
     pub fn has_question(&self) -> bool {
-        self.trees.iter().any(|(_, row)| row.synced.is_some_and(|it| it.is_undecided))
+        self.trees.iter().any(|(_, row)| row.is_undecided())
+    }
+
+    /// Records that the file descends from this version of the scroll.
+    pub(crate) fn record_scroll(&mut self, path: &str, synced: Synced) {
+        let replaced = self.trees.get(path).synced.filter(|it| it.digest != synced.digest);
+        if let Some(replaced) = replaced.filter(|_| !names::is_window_state(path)) {
+            self.earlier.add(fingerprint(path, replaced.digest));
+        }
+        let scroll = RemoteFile { revision: synced.revision, size: synced.size };
+        self.trees.update(path, |row| {
+            // The scroll may have been written again during a long download.
+            let newer = row.remote.filter(|known| known.revision > scroll.revision);
+            (row.remote, row.synced) = (newer.or(Some(scroll)), Some(synced));
+        });
+        self.head.latest = self.head.latest.max(synced.revision);
     }
 
     /// Makes the next scan read all files, if another version has searched them for secrets.

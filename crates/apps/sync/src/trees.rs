@@ -175,6 +175,17 @@ impl Row {
             && self.synced.is_some_and(|it| !it.is_suspended)
     }
 
+    /// Whether the latest change of the scroll is a revert with the folder's key. The folder's
+    /// owner has asked for it, so it is no loss.
+    pub fn is_own_revert(&self) -> bool {
+        self.is_revert_own == Some(true)
+    }
+
+    /// See [`Synced::is_undecided`].
+    pub fn is_undecided(&self) -> bool {
+        self.synced.is_some_and(|synced| synced.is_undecided)
+    }
+
     pub fn has_executable_file(&self) -> bool {
         self.local.is_some_and(|file| file.is_executable == Some(true))
     }
@@ -251,6 +262,49 @@ impl Trees {
             }
             !row.is_empty()
         });
+    }
+
+    pub(crate) fn forget(&mut self, path: &str) {
+        self.update(path, |row| {
+            if row.synced.take().is_some_and(|synced| synced.is_hidden) {
+                row.remote = None;
+            }
+        });
+    }
+
+    pub(crate) fn suspend(&mut self, paths: &[&str], is_suspended: bool) {
+        for path in paths {
+            self.update(path, |row| {
+                row.synced = row.synced.map(|synced| Synced { is_suspended, ..synced });
+            });
+        }
+    }
+
+    pub(crate) fn move_synced(&mut self, from: &str, to: &str, revision: u64) {
+        let Row { synced, is_exempt, has_arrived_private, .. } = self.get(from);
+        let synced = synced.map(|it| Synced { revision, ..it });
+        self.update(to, |row| {
+            (row.synced, row.is_exempt) = (synced, is_exempt);
+            row.has_arrived_private = has_arrived_private;
+        });
+        self.forget(from);
+    }
+
+    /// Makes the next plan replace the version of one side by that of the other. The new synced
+    /// version has no size, so that this repair does not count as damage.
+    pub(crate) fn overrule(&mut self, side: Side, paths: &[&str]) {
+        for path in paths {
+            self.update(path, |row| {
+                let expires = row.synced.is_some_and(|synced| synced.expires);
+                let unknown = Synced { expires, ..Synced::default() };
+                row.synced = Some(match side {
+                    Side::Local => {
+                        Synced { digest: row.local.unwrap_or_default().digest, ..unknown }
+                    }
+                    Side::Remote => Synced { revision: row.remote_revision(), ..unknown },
+                });
+            });
+        }
     }
 
     /// Sets a row that is already stored.

@@ -221,13 +221,15 @@ async fn sync_once(args: &SyncArgs) -> Result<(), CliError> {
         let Session { mut engine, folder, access, http, lease, .. } =
             Session::printing(args, borrows_folder, &printer).await?;
         if let Some(asked) = confirmed.take() {
-            (engine.options.deletions, engine.options.asked) = (Deletions::Allow, Some(asked));
+            let mut options = engine.options().clone();
+            (options.deletions, options.asked) = (Deletions::Allow, Some(asked));
+            engine.set_options(options);
         }
         let result = tokio::select! {
             result = ranch_sync::sync_once(&mut engine) => result,
             result = logged_out(lease.as_ref(), false) => return result,
         };
-        let options = engine.options.clone();
+        let options = engine.options().clone();
         match result {
             Ok(outcome) => {
                 if !args.dry_run {

@@ -7,13 +7,14 @@ use std::collections::HashMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Steps;
 use super::locks::LOCK_BYTES_MAX;
-use super::{Engine, Steps};
+use super::synced_folder::SyncedFolder;
 use crate::contents::{Checksum, Contents};
 use crate::damage::is_readable;
 use crate::local::Local;
 use crate::plan::Action;
-use crate::remote::{Change, Remote};
+use crate::remote::Change;
 use crate::trees::{RemoteFile, Synced};
 
 #[derive(Clone, Copy)]
@@ -36,23 +37,21 @@ impl Hints {
         }
     }
 
+    pub fn clear(&mut self) {
+        self.0 = HashMap::new();
+    }
+
     pub fn get(&self, path: &str, scroll: RemoteFile) -> Option<Hint> {
         self.0.get(&key(path, scroll)).copied()
     }
-}
 
-fn key(path: &str, scroll: RemoteFile) -> u64 {
-    xxh3_64_with_seed(path.as_bytes(), scroll.revision)
-}
-
-impl<L: Local, R: Remote> Engine<L, R> {
     /// Records the scrolls among the downloads that bring nothing new. Returns whether there were
     /// any.
-    pub(super) fn confirm_known(&mut self, steps: &Steps) -> bool {
+    pub fn confirm_known(&mut self, folder: &mut SyncedFolder<impl Local>, steps: &Steps) -> bool {
         let mut has_confirmed = false;
         for (_, path) in steps.iter().filter(|(action, _)| *action == Action::Download) {
-            if let Some(synced) = self.known_version(path) {
-                self.record_scroll(path, synced);
+            if let Some(synced) = self.known_version(folder, path) {
+                folder.state.record_scroll(path, synced);
                 has_confirmed = true;
             }
         }
@@ -60,19 +59,23 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// The scroll as the next synced version, if it equals the file or the synced version.
-    fn known_version(&mut self, path: &str) -> Option<Synced> {
-        let row = self.state.trees.get(path);
+    fn known_version(
+        &mut self,
+        folder: &mut SyncedFolder<impl Local>,
+        path: &str,
+    ) -> Option<Synced> {
+        let row = folder.row(path);
         let (file, scroll, last) = (row.local?, row.remote?, row.synced.unwrap_or_default());
         // Each hint is used once, so that a file is not read again in each round.
-        let Hint { checksum, is_executable } = self.hints.0.remove(&key(path, scroll))?;
+        let Hint { checksum, is_executable } = self.0.remove(&key(path, scroll))?;
         let matches = |contents: &Contents| contents.checksum == checksum;
-        let in_file = (file.size == scroll.size).then(|| self.read_scanned(path).ok()).flatten();
+        let in_file = (file.size == scroll.size).then(|| folder.read_scanned(path).ok()).flatten();
         let contents = in_file.map(|(_, contents)| contents).filter(matches).or_else(|| {
             let may_be_base = row.has_local_change() && last.size == scroll.size;
-            let base = may_be_base.then(|| self.local.base(last.digest))??;
+            let base = may_be_base.then(|| folder.base(last.digest))??;
             Some(Contents::from(bytes::Bytes::from(base))).filter(matches)
         })?;
-        self.keep_base(&contents);
+        folder.keep_base(&contents);
         Some(Synced {
             digest: contents.digest,
             size: contents.size,
@@ -83,4 +86,8 @@ impl<L: Local, R: Remote> Engine<L, R> {
             ..last
         })
     }
+}
+
+fn key(path: &str, scroll: RemoteFile) -> u64 {
+    xxh3_64_with_seed(path.as_bytes(), scroll.revision)
 }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use super::Steps;
 use super::folders::paths_of;
-use super::{Engine, Steps};
+use super::synced_folder::SyncedFolder;
+use super::tenant::Tenant;
 use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::Local;
@@ -90,103 +92,107 @@ impl<'a> Search<'a> {
     }
 }
 
-impl<L: Local, R: Remote> Engine<L, R> {
-    /// The origins of the new scrolls among the steps.
-    pub(super) async fn find_origins(
-        &mut self,
-        steps: &Steps,
-    ) -> Result<BTreeMap<String, Origin>, SyncError> {
-        let mut search = Search::new(&self.state.trees, steps, |_, row| row.has_lost_scroll());
-        if !search.gone.is_empty() {
-            self.disown_replaced(steps, &search.gone).await?;
-            self.match_contents(&mut search).await?;
-            search.follow_reverts(&mut self.remote).await?;
-            search.follow_moves(&mut self.remote).await?;
+/// The origins of the new scrolls among the steps.
+pub async fn find(
+    folder: &mut SyncedFolder<impl Local>,
+    tenant: &mut Tenant<impl Remote>,
+    steps: &Steps,
+) -> Result<BTreeMap<String, Origin>, SyncError> {
+    let mut search = Search::new(&folder.state.trees, steps, |_, row| row.has_lost_scroll());
+    if !search.gone.is_empty() {
+        disown_replaced(folder, &mut tenant.remote, steps, &search.gone).await?;
+        match_contents(folder, tenant, &mut search).await?;
+        search.follow_reverts(&mut tenant.remote).await?;
+        search.follow_moves(&mut tenant.remote).await?;
+    }
+    Ok(search.origins)
+}
+
+/// As [`find`], for the scrolls that have left the old paths of renamed files.
+pub async fn find_moved_scrolls(
+    trees: &Trees,
+    remote: &mut impl Remote,
+    steps: &Steps,
+    renamed: &BTreeMap<&str, &str>,
+) -> Result<BTreeMap<String, Origin>, SyncError> {
+    let mut search = Search::new(trees, steps, |it, _| renamed.contains_key(it));
+    search.follow_moves(remote).await?;
+    Ok(search.origins)
+}
+
+/// Forgets the merge base of each edited file whose scroll a move has replaced. A merge would
+/// apply the file's deletions to the moved scroll, just as that scroll's own file is removed.
+async fn disown_replaced(
+    folder: &mut SyncedFolder<impl Local>,
+    remote: &mut impl Remote,
+    steps: &Steps,
+    gone: &BTreeMap<&str, Row>,
+) -> Result<(), SyncError> {
+    let merges = paths_of(steps, &Action::Download).filter(|path| {
+        let row = folder.row(path);
+        row.local.is_some() && row.synced.is_some() && row.has_local_change()
+    });
+    for path in merges.take(MISSES_MAX).collect::<Vec<_>>() {
+        let history = remote.history(path).await?.unwrap_or_default();
+        if history.iter().any(|version| former_path(version, gone).is_some()) {
+            folder.disown(&[path])?;
         }
-        Ok(search.origins)
     }
+    Ok(())
+}
 
-    /// As [`Self::find_origins`], for the scrolls that have left the old paths of renamed files.
-    pub(super) async fn find_moved_scrolls(
-        &mut self,
-        steps: &Steps,
-        renamed: &BTreeMap<&str, &str>,
-    ) -> Result<BTreeMap<String, Origin>, SyncError> {
-        let mut search = Search::new(&self.state.trees, steps, |it, _| renamed.contains_key(it));
-        search.follow_moves(&mut self.remote).await?;
-        Ok(search.origins)
-    }
-
-    /// Forgets the merge base of each edited file whose scroll a move has replaced. A merge would
-    /// apply the file's deletions to the moved scroll, just as that scroll's own file is removed.
-    async fn disown_replaced(
-        &mut self,
-        steps: &Steps,
-        gone: &BTreeMap<&str, Row>,
-    ) -> Result<(), SyncError> {
-        let merges = paths_of(steps, &Action::Download).filter(|path| {
-            let row = self.state.trees.get(path);
-            row.local.is_some() && row.synced.is_some() && row.has_local_change()
-        });
-        for path in merges.take(MISSES_MAX).collect::<Vec<_>>() {
-            let history = self.remote.history(path).await?.unwrap_or_default();
-            if history.iter().any(|version| former_path(version, gone).is_some()) {
-                self.disown(&[path])?;
-            }
+/// For a file without an edit, equal contents are proof enough. They show in the hint of a new
+/// scroll. Small scrolls without a hint are read, many in each request.
+async fn match_contents<R: Remote>(
+    folder: &mut SyncedFolder<impl Local>,
+    tenant: &mut Tenant<R>,
+    search: &mut Search<'_>,
+) -> Result<(), SyncError> {
+    let unedited = search.gone.iter().rev().filter(|(_, row)| !row.has_local_change());
+    let files: Vec<_> = unedited.map(|(path, row)| (*path, *row)).collect();
+    let size_of = |row: &Row| row.local.unwrap_or_default().size;
+    let mut sizes: BTreeSet<_> = files.iter().map(|(_, row)| size_of(row)).collect();
+    // All empty files look alike, so only the history shows where one has gone.
+    sizes.remove(&0);
+    let (mut hinted, mut unknown) = (Vec::new(), Vec::new());
+    for (&path, &scroll) in search.new.iter().filter(|(_, scroll)| sizes.contains(&scroll.size)) {
+        match tenant.hints.get(path, scroll) {
+            Some(hint) => hinted.push((path, scroll, hint)),
+            None if scroll.size <= R::SIZES.batched => unknown.push((path, scroll)),
+            None => {}
         }
-        Ok(())
     }
-
-    /// For a file without an edit, equal contents are proof enough. They show in the hint of a new
-    /// scroll. Small scrolls without a hint are read, many in each request.
-    async fn match_contents(&mut self, search: &mut Search<'_>) -> Result<(), SyncError> {
-        let unedited = search.gone.iter().rev().filter(|(_, row)| !row.has_local_change());
-        let files: Vec<_> = unedited.map(|(path, row)| (*path, *row)).collect();
-        let size_of = |row: &Row| row.local.unwrap_or_default().size;
-        let mut sizes: BTreeSet<_> = files.iter().map(|(_, row)| size_of(row)).collect();
-        // All empty files look alike, so only the history shows where one has gone.
-        sizes.remove(&0);
-        let (mut hinted, mut unknown) = (Vec::new(), Vec::new());
-        for (&path, &scroll) in search.new.iter().filter(|(_, scroll)| sizes.contains(&scroll.size))
+    let hinted_sizes: BTreeSet<_> = hinted.iter().map(|(_, scroll, _)| scroll.size).collect();
+    let (mut sources, mut digests) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    for (path, row) in &files {
+        sources.entry(row.local.unwrap_or_default().digest).or_default().push((*path, row));
+        if hinted_sizes.contains(&size_of(row))
+            && let Ok((_, contents)) = folder.read_scanned(path)
         {
-            match self.hints.get(path, scroll) {
-                Some(hint) => hinted.push((path, scroll, hint)),
-                None if scroll.size <= R::SIZES.batched => unknown.push((path, scroll)),
-                None => {}
-            }
+            digests.insert(contents.checksum, contents.digest);
         }
-        let hinted_sizes: BTreeSet<_> = hinted.iter().map(|(_, scroll, _)| scroll.size).collect();
-        let (mut sources, mut digests) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-        for (path, row) in &files {
-            sources.entry(row.local.unwrap_or_default().digest).or_default().push((*path, row));
-            if hinted_sizes.contains(&size_of(row))
-                && let Ok((_, contents)) = self.read_scanned(path)
-            {
-                digests.insert(contents.checksum, contents.digest);
-            }
-        }
-        let mut pair = |to: &str, digest: Digest, revision: u64, is_executable: bool| {
-            if let Some((from, row)) = sources.get_mut(&digest).and_then(Vec::pop) {
-                // Without a revision, the next round compares the scroll and finds its new bit.
-                let is_same = row.synced.is_some_and(|it| it.is_executable == is_executable);
-                search.pair(from, to, if is_same { revision } else { 0 });
-            }
-        };
-        for (to, scroll, hint) in hinted {
-            if let Some(digest) = digests.get(&hint.checksum) {
-                pair(to, *digest, scroll.revision, hint.is_executable);
-            }
-        }
-        for batch in batches(&unknown, |(_, scroll)| scroll.size) {
-            for ((to, _), scroll) in batch.iter().zip(self.remote.read(batch).await?) {
-                if let Some(scroll) = scroll.ok().filter(|scroll| scroll.ttl_s.is_none()) {
-                    let is_executable = scroll.attributes.executable == Some(true);
-                    pair(to, Digest::of(&scroll.contents), scroll.revision, is_executable);
-                }
-            }
-        }
-        Ok(())
     }
+    let mut pair = |to: &str, digest: Digest, revision: u64, is_executable: bool| {
+        if let Some((from, row)) = sources.get_mut(&digest).and_then(Vec::pop) {
+            // Without a revision, the next round compares the scroll and finds its new bit.
+            let is_same = row.synced.is_some_and(|it| it.is_executable == is_executable);
+            search.pair(from, to, if is_same { revision } else { 0 });
+        }
+    };
+    for (to, scroll, hint) in hinted {
+        if let Some(digest) = digests.get(&hint.checksum) {
+            pair(to, *digest, scroll.revision, hint.is_executable);
+        }
+    }
+    for batch in batches(&unknown, |(_, scroll)| scroll.size) {
+        for ((to, _), scroll) in batch.iter().zip(tenant.remote.read(batch).await?) {
+            if let Some(scroll) = scroll.ok().filter(|scroll| scroll.ttl_s.is_none()) {
+                let is_executable = scroll.attributes.executable == Some(true);
+                pair(to, Digest::of(&scroll.contents), scroll.revision, is_executable);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The path of a version or of its source, if it belongs to a file whose scroll is gone.

@@ -1,12 +1,15 @@
 //! Reports changes, and the files and bytes transferred since the sync was last idle.
 
 use super::queue::Queue;
+use crate::remote::Arrived;
 use crate::report::{Event, Progress};
 
 pub struct Reporter {
     show_event: Box<dyn FnMut(Event<'_>)>,
     pub show_progress: Box<dyn FnMut(Progress)>,
     progress: Progress,
+    /// The large transfers in progress, with their sizes.
+    running: Vec<(Arrived, u64)>,
 }
 
 impl Reporter {
@@ -15,6 +18,7 @@ impl Reporter {
             show_event: Box::new(show_event),
             show_progress: Box::new(|_| ()),
             progress: Progress::default(),
+            running: Vec::new(),
         }
     }
 
@@ -31,15 +35,21 @@ impl Reporter {
             .chain(queue.sizes())
             .fold((files, bytes), |(files, bytes), size| (files + 1, bytes + size));
         self.progress = Progress { files, total_files, bytes, total_bytes };
-        self.advance(queue, 0, 0);
+        self.follow(queue);
+        self.advance(0, 0);
+    }
+
+    /// Call this whenever a large transfer has begun or ended.
+    pub fn follow(&mut self, queue: &Queue) {
+        self.running = queue.running().map(|it| (it.arrived.clone(), it.step.size)).collect();
     }
 
     /// Counts files whose transfer has ended, even if it has failed.
-    pub fn advance(&mut self, queue: &Queue, files: usize, bytes: u64) {
+    pub fn advance(&mut self, files: usize, bytes: u64) {
         self.progress.files += files;
         self.progress.bytes += bytes;
         if self.progress.total_files > 0 {
-            let arrived = queue.running().map(|it| it.arrived.get().min(it.step.size));
+            let arrived = self.running.iter().map(|(arrived, size)| arrived.get().min(*size));
             let bytes = self.progress.bytes + arrived.sum::<u64>();
             (self.show_progress)(Progress { bytes, ..self.progress });
         }

@@ -186,7 +186,7 @@ impl<F: Syncable> World<F> {
     ) -> Result<Outcome, SyncError> {
         let machine = &self.machines[who];
         let mut session = machine.session.take().unwrap_or_else(|| self.start(who));
-        session.options = options;
+        session.set_options(options);
         session.invalidate(&machine.edited.take());
         session.forget_failures();
         self.note(format!("{who}: sync"));

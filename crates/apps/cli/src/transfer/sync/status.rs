@@ -41,7 +41,7 @@ pub async fn run(args: &SyncArgs) -> Result<(), CliError> {
     problems.extend(outcome.as_ref().map_or_else(|| engine.problems(), |it| it.problems.clone()));
     let copies: Vec<_> = engine.conflict_copies().collect();
     let despite_git = engine.synced_despite_git();
-    let location = &engine.options.location;
+    let location = &engine.options().location;
     let obstacles = obstacles(outcome.as_ref(), waiting.len());
     let status = json!({
         "in_step": obstacles.is_empty(),

@@ -88,7 +88,7 @@ impl Watch {
         let Session { mut engine, remote, folder, access, http, lease } =
             Session::printing(&self.args, false, &self.printer).await?;
         self.raise_signal(&folder).await?;
-        let (options, mut is_remembered) = (engine.options.clone(), false);
+        let (options, mut is_remembered) = (engine.options().clone(), false);
         let mut report = |status: Status<'_>| {
             if matches!(status, Status::Synced(_) | Status::Transferring(_))
                 && !std::mem::replace(&mut is_remembered, true)

@@ -1,20 +1,24 @@
-//! Keeps the remote tree up to date, by the changes since the last run where that is possible.
+//! The tenant as a sync sees it. It keeps the remote tree up to date, by the changes since the last
+//! run where that is possible.
 
 use std::collections::{HashMap, HashSet};
 
-use super::Engine;
+use bytes::Bytes;
+
+use super::Options;
+use super::hints::Hints;
 use crate::batches::batches;
 use crate::error::SyncError;
-use crate::local::{Failure, Local};
-use crate::remote::{Change, Changes, Remote};
-use crate::state::Anchor;
-use crate::trees::{RemoteFile, Synced, Trees};
+use crate::local::Failure;
+use crate::remote::{Attributes, Change, Changes, Identity, Remote, ScrollWrite};
+use crate::state::{Anchor, State};
+use crate::trees::{RemoteFile, Row, Synced, Trees};
 
 /// A restore or recovery continues the revisions at its time in microseconds. A larger step than
 /// this one counts as a recovery, if the tenant does not know the changes in between.
 const REVISION_STEP_MAX: u64 = 10_000_000;
 
-pub(super) struct Update {
+pub struct Update {
     changes: Changes,
     /// Whether the changes are all scrolls, so that the others do not exist.
     is_listing: bool,
@@ -22,53 +26,84 @@ pub(super) struct Update {
 
 impl Update {
     /// Whether the tenant has skipped revisions since it had the revision `latest`.
-    pub(super) fn skips_revisions(&self, latest: u64) -> bool {
+    pub fn skips_revisions(&self, latest: u64) -> bool {
         latest > 0 && self.changes.revision > latest + REVISION_STEP_MAX
     }
 
     /// The scrolls of a listing.
-    pub(super) fn scrolls(&self) -> HashMap<&str, RemoteFile> {
+    pub fn scrolls(&self) -> HashMap<&str, RemoteFile> {
         let latest: HashMap<_, _> =
             self.changes.changes.iter().map(|it| (it.path.as_str(), it.scroll)).collect();
         latest.into_iter().filter_map(|(path, scroll)| Some((path, scroll?))).collect()
     }
 
     /// Whether the scroll at a path may have been written or deleted.
-    pub(super) fn may_change(&self, path: &str) -> bool {
+    pub fn may_change(&self, path: &str) -> bool {
         self.is_listing || self.changes.changes.iter().any(|change| change.path == path)
     }
 }
 
 /// Whether a change has made the synced version.
-fn is_synced(trees: &Trees, change: &Change) -> bool {
+pub fn is_synced(trees: &Trees, change: &Change) -> bool {
     let synced = trees.get(&change.path).synced;
     change.scroll.zip(synced).is_some_and(|(scroll, synced)| scroll.revision == synced.revision)
 }
 
-impl<L: Local, R: Remote> Engine<L, R> {
-    /// Whether changes need a run. The engine's own uploads do not.
-    pub(crate) fn is_news(&self, changes: &Changes) -> bool {
-        !changes.changes.iter().all(|change| is_synced(&self.state.trees, change))
+/// A tenant that has skipped revisions has used all higher ones after the skip.
+pub fn last_before_restore(state: &State) -> u64 {
+    state.head.latest + REVISION_STEP_MAX
+}
+
+pub struct Tenant<R> {
+    pub remote: R,
+    identity: Identity,
+    /// What the changes of this run have said about contents.
+    pub hints: Hints,
+    is_dry_run: bool,
+}
+
+impl<R: Remote> Tenant<R> {
+    pub fn new(remote: R, options: &Options) -> Self {
+        let (identity, hints) = Default::default();
+        Self { remote, identity, hints, is_dry_run: options.dry_run }
     }
 
-    /// A tenant that has skipped revisions has used all higher ones after the skip.
-    pub(super) fn last_before_restore(&self) -> u64 {
-        self.state.head.latest + REVISION_STEP_MAX
+    pub fn set_options(&mut self, options: &Options) {
+        self.is_dry_run = options.dry_run;
     }
 
-    pub(super) async fn pull(&mut self) -> Result<(), SyncError> {
-        let update = self.fetch_changes(false).await?;
-        self.apply(update).await
+    pub async fn identify(&mut self) -> Result<(), SyncError> {
+        self.identity = self.remote.identity().await?;
+        Ok(())
     }
 
-    pub(super) async fn list(&mut self) -> Result<Update, SyncError> {
+    /// As of the beginning of the run.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// Whether a file is uploaded in parts.
+    pub fn needs_parts(&self, row: &Row) -> bool {
+        row.local.is_some_and(|it| it.size > R::SIZES.batched.min(self.identity.scroll_bytes_max))
+    }
+
+    pub async fn pull(&mut self, state: &mut State) -> Result<(), SyncError> {
+        let update = self.fetch_changes(state, false).await?;
+        self.apply(state, update).await
+    }
+
+    pub async fn list(&mut self) -> Result<Update, SyncError> {
         let changes = self.remote.changes(0).await?.ok_or(SyncError::Restored)?;
         Ok(Update { changes, is_listing: true })
     }
 
     /// Asks for the changes, and checks that the tenant has not gone back in time.
-    pub(super) async fn fetch_changes(&mut self, must_list: bool) -> Result<Update, SyncError> {
-        let (cursor, latest) = (self.state.head.cursor, self.state.head.latest);
+    pub async fn fetch_changes(
+        &mut self,
+        state: &State,
+        must_list: bool,
+    ) -> Result<Update, SyncError> {
+        let (cursor, latest) = (state.head.cursor, state.head.latest);
         let changes = if cursor == 0 { None } else { self.remote.changes(cursor).await? };
         let has_gap = changes.is_none();
         let update = match changes.filter(|_| !must_list) {
@@ -82,7 +117,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let mut newest = changes.iter().rev().filter(|change| seen.insert(change.path.as_str()));
         let has_older_scroll = update.is_listing
             && newest.any(|change| {
-                let known = self.state.trees.get(&change.path).remote_revision();
+                let known = state.trees.get(&change.path).remote_revision();
                 change.scroll.is_some_and(|scroll| scroll.revision < known)
             });
         if *revision < latest || is_recovered || has_older_scroll {
@@ -91,10 +126,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         Ok(update)
     }
 
-    pub(super) async fn apply(&mut self, update: Update) -> Result<(), SyncError> {
+    pub async fn apply(&mut self, state: &mut State, update: Update) -> Result<(), SyncError> {
         let Update { changes: Changes { changes, revision }, is_listing } = update;
-        let hidden = if is_listing { self.find_hidden(&changes).await? } else { Vec::new() };
-        let (head, trees) = (&mut self.state.head, &mut self.state.trees);
+        let hidden =
+            if is_listing { self.find_hidden(&state.trees, &changes).await? } else { Vec::new() };
+        let (head, trees) = (&mut state.head, &mut state.trees);
         if is_listing {
             trees.update_all(|_, row| {
                 (row.remote, row.is_revert_own) = (None, None);
@@ -155,10 +191,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
     /// They count as unchanged, so their files stay.
     async fn find_hidden(
         &mut self,
+        trees: &Trees,
         listed: &[Change],
     ) -> Result<Vec<(String, RemoteFile)>, SyncError> {
         let listed: HashSet<_> = listed.iter().map(|it| it.path.as_str()).collect();
-        let missing = self.state.trees.iter().filter(|(path, _)| !listed.contains(path));
+        let missing = trees.iter().filter(|(path, _)| !listed.contains(path));
         let missing = missing.filter_map(|(path, row)| {
             row.synced.map(|it| (path, RemoteFile { revision: it.revision, size: it.size }))
         });
@@ -175,5 +212,20 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
         }
         Ok(hidden)
+    }
+
+    /// Writes or deletes a scroll that is not in the trees, and so needs no intent.
+    pub async fn write_one(
+        &mut self,
+        path: &str,
+        contents: Option<Bytes>,
+        if_revision: u64,
+    ) -> Result<Result<u64, Failure>, SyncError> {
+        if self.is_dry_run {
+            return Ok(Ok(0));
+        }
+        let write = ScrollWrite { path, contents, if_revision, attributes: Attributes::default() };
+        let mut results = self.remote.write(&[write]).await?;
+        Ok(results.pop().unwrap_or(Err(Failure::Changed)))
     }
 }

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::Engine;
+use super::SyncedFolder;
 use crate::contents::{Contents, HELD_BYTES, Reading};
 use crate::error::SyncError;
 use crate::holds::Until;
 use crate::local::{Failure, Local, Scan, Stat};
 use crate::names;
-use crate::remote::Remote;
 use crate::report::Problem;
 use crate::selection::Selection;
 use crate::trees::{Digest, LocalFile};
@@ -16,7 +15,21 @@ use crate::trees::{Digest, LocalFile};
 /// Programs and file systems round the time of a file by up to this number of seconds.
 const TIME_STEP_S: u64 = 2;
 
-impl<L: Local, R: Remote> Engine<L, R> {
+impl<L: Local> SyncedFolder<L> {
+    /// Makes the next scan look at these paths.
+    pub fn invalidate(&mut self, paths: &Selection) {
+        self.stale.extend(paths);
+    }
+
+    /// Makes the next scan look at everything, without a report of any change.
+    pub fn invalidate_all(&mut self) {
+        self.stale = Selection::ALL;
+    }
+
+    pub fn is_scanned(&self) -> bool {
+        self.stale.is_empty()
+    }
+
     /// Scans the outdated part of the folder. Returns whether a run may have new work to do.
     pub fn scan(&mut self) -> Result<bool, SyncError> {
         let ignore = self.local.read_ignore_file()?;
@@ -65,7 +78,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             self.holds.add(&path, Until::Scan, problem);
         }
         for (path, stat) in files {
-            let before = self.state.trees.get(&path).local;
+            let before = self.row(&path).local;
             if before.is_some_and(|file| file.stamp == stat.stamp) {
                 continue;
             }
@@ -106,18 +119,14 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Reads a file, searches it for secrets, and records it in the local tree.
-    pub(super) fn read_file(
-        &mut self,
-        path: &str,
-        held_bytes: u64,
-    ) -> Result<(Stat, Contents), Failure> {
-        let (stat, pieces) = self.local.read(path, self.identity.bytes_max())?;
-        if self.protection.has_moved_in(path, &stat, &self.state.trees.get(path)) {
+    pub fn read_file(&mut self, path: &str, held_bytes: u64) -> Result<(Stat, Contents), Failure> {
+        let (stat, pieces) = self.local.read(path, self.bytes_max)?;
+        if self.protection.has_moved_in(path, &stat, &self.row(path)) {
             return Err(Failure::Changed);
         }
         let mut reading = Reading::new(held_bytes);
         let mut pieces = pieces.map(|piece| piece.inspect(|piece| reading.add(piece)));
-        let secrets = self.protection.privacy.ignore.secrets_for(path, &self.options.secrets);
+        let secrets = self.protection.privacy.ignore.secrets_for(path, &self.secrets);
         let finding = secrets.in_pieces(Some(path), &mut pieces)?;
         pieces.try_for_each(|piece| piece.map(drop))?;
         let contents = reading.finish();
@@ -127,10 +136,9 @@ impl<L: Local, R: Remote> Engine<L, R> {
     }
 
     /// Reads a file whose contents a scan has seen, and has searched for secrets.
-    pub(super) fn read_scanned(&mut self, path: &str) -> Result<(Stat, Contents), Failure> {
-        let (stat, pieces) = self.local.read(path, self.identity.bytes_max())?;
-        let contents = Contents::read(pieces, HELD_BYTES)?;
-        if self.state.trees.get(path).local.is_none_or(|file| file.digest != contents.digest) {
+    pub fn read_scanned(&mut self, path: &str) -> Result<(Stat, Contents), Failure> {
+        let (stat, contents) = self.peek(path)?;
+        if self.row(path).local.is_none_or(|file| file.digest != contents.digest) {
             // The next scan must read the file, whatever its stamp says.
             self.state.trees.update(path, |row| {
                 row.local = row.local.map(|file| LocalFile { stamp: 0, ..file });
@@ -147,7 +155,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         // The time may come from a computer whose clock is ahead.
         let now_s = u32::try_from(self.local.now().as_secs()).unwrap_or(u32::MAX);
         let modified_s = u32::try_from(modified_ms / 1_000).unwrap_or(0).min(now_s);
-        let is_backdated = self.state.trees.get(path).local.is_some_and(|before| {
+        let is_backdated = self.row(path).local.is_some_and(|before| {
             if before.digest == digest {
                 return before.is_backdated;
             }
@@ -157,5 +165,11 @@ impl<L: Local, R: Remote> Engine<L, R> {
         });
         let file = LocalFile { digest, size, stamp, modified_s, is_backdated, is_executable };
         self.state.trees.update(path, |row| (row.local, row.file_id) = (Some(file), stat.id));
+    }
+
+    /// Reads a file without recording it. Its contents must not be uploaded.
+    pub fn peek(&mut self, path: &str) -> Result<(Stat, Contents), Failure> {
+        let (stat, pieces) = self.local.read(path, self.bytes_max)?;
+        Ok((stat, Contents::read(pieces, HELD_BYTES)?))
     }
 }
