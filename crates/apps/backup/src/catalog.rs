@@ -1,13 +1,13 @@
 //! The order of the backups in a repository, and the clusters that they belong to. No I/O.
 //!
 //! A backup is named after the cluster's clock, which may be wrong, so names do not determine the
-//! order. Each backup has a sequence number instead. Backups of versions up to 0.2.0 lack it, and
-//! are ordered by the positions of their cluster's logs.
+//! order. Each backup has a sequence number instead.
 
 use std::collections::BTreeMap;
 
 use ranch_platform::plural::counted;
 
+use crate::compat;
 use crate::manifest::Manifest;
 
 /// The beginning of each name that `ranch backup` chooses; `0` stands for any digit.
@@ -140,12 +140,7 @@ pub fn sorted(mut entries: Vec<CatalogEntry>) -> Vec<CatalogEntry> {
         if let Some(own) = &entry.origin {
             origin.clone_from(own);
         }
-        let sequence = entry.sequence.or_else(|| {
-            let earlier = numbered.iter().filter(|(_, other)| {
-                other.cluster_id == origin.cluster_id && other.applied < origin.applied
-            });
-            earlier.map(|(sequence, _)| *sequence).max()
-        });
+        let sequence = entry.sequence.or_else(|| compat::preceding_sequence(&origin, &numbered));
         let key = (sequence, entry.sequence.is_none(), origin.cluster_id.clone(), origin.applied);
         keyed.push((key, entry));
     }

@@ -9,6 +9,7 @@
 
 mod api;
 mod catalog;
+mod compat;
 mod compression;
 mod console;
 mod destination;

@@ -34,6 +34,7 @@ use ranch_proto::backup::{Digest, digest};
 use ranch_proto::hex;
 
 use crate::catalog;
+use crate::compat;
 use crate::compression::unpack;
 use crate::console::Console;
 use crate::encryption::{EncryptionKey, OVERHEAD_BYTES};
@@ -329,11 +330,8 @@ impl Repository {
         for Object { key, stamp, .. } in objects {
             let Some((name, file)) = split(&key) else { continue };
             let is_own_file = [MANIFEST, SEQUENCE].contains(&file);
-            // Versions up to 0.2.0 write and remove a backup under the name NAME.part.
-            let is_leftover = match name.strip_suffix(PART) {
-                Some(name) => catalog::is_generated(name) && is_own_file,
-                None => catalog::is_generated(name) && file.ends_with(PART),
-            };
+            let is_leftover = (catalog::is_generated(name) && file.ends_with(PART))
+                || (compat::is_unfinished_backup(name) && is_own_file);
             // An operator may have renamed a backup. The listing has its manifest before its
             // sequence file.
             let is_backup = catalog::is_generated(name)

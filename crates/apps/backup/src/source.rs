@@ -8,6 +8,7 @@ use indicatif::ProgressBar;
 use serde::Serialize;
 
 use crate::catalog::{self, CatalogEntry};
+use crate::compat;
 use crate::error::BackupError;
 use crate::index::{Index, unless_damaged};
 use crate::manifest::{MissingTenant, StoredTenant};
@@ -37,7 +38,7 @@ pub struct Source {
 }
 
 /// For tenants that come from older backups: the name and start time of that backup.
-type OlderCopies = HashMap<String, (String, String)>;
+pub type OlderCopies = HashMap<String, (String, String)>;
 
 /// A tenant that cannot be restored from this backup.
 #[derive(Debug, Serialize)]
@@ -159,13 +160,7 @@ impl Source {
         older: OlderCopies,
     ) -> Result<(Self, Vec<Fault>), BackupError> {
         let records = BackupRecords::read(repository, &backup.manifest).await?;
-        // Version 0.3.0 stores the marks of a later cluster only in the records.
-        let lossy = backup.manifest.tenants.iter().map(|tenant| &tenant.exported.tenant_id);
-        let lossy = lossy.filter(|id| {
-            !older.contains_key(*id) && records.tenants.get(*id).is_some_and(|it| it.loss.is_some())
-        });
-        backup.manifest.marked.extend(lossy.cloned());
-        backup.manifest.marked.sort();
+        compat::complete_marks(&mut backup.manifest, &records, &older);
         let bar = repository.console.progress(0, "verify");
         let mut verifier = Verifier::new(repository, &bar);
         verifier.read_ahead(&backup.manifest.tenants).await?;

@@ -11,8 +11,8 @@ use ranch_proto::backup;
 use ranch_proto::schema::{
     BackupScroll, KeyRecord, Record, RepositoryRecord, TenantRecord, record::Entity,
 };
-use ranch_proto::versions::Feature;
 
+use crate::compat;
 use crate::error::BackupError;
 use crate::index::{Index, unless_damaged};
 use crate::manifest::{ChunkRef, Manifest, StoredTenant};
@@ -132,7 +132,7 @@ impl BackupRecords {
         for record in records {
             match record.entity {
                 Some(Entity::Cluster(cluster)) => {
-                    read.shared_paths = cluster.version < Feature::ExactPaths.since();
+                    read.shared_paths = compat::has_shared_paths(cluster.version);
                     read.forbids_child_keys = cluster.forbids_child_keys;
                     read.salts = [vec![cluster.key_salt], cluster.other_salts].concat();
                 }
@@ -191,9 +191,7 @@ impl<'a> Verifier<'a> {
             note_damage(repository.chunk(chunk).await, &mut damage)?;
             faults.extend(damage.pop().map(|first| BackupError::Records { source: first.into() }));
             note_damage(repository.copy(chunk).await, &mut damage)?;
-            // Backups of version 0.1.0 have no second copy.
-            let copy =
-                damage.pop().filter(|copy| !matches!(copy, BackupError::MissingChunk { .. }));
+            let copy = damage.pop().filter(|error| !compat::lacks_second_copy(error));
             faults.extend(copy.map(|copy| BackupError::RecordsCopy { source: copy.into() }));
         }
         self.read_ahead(&manifest.tenants).await?;

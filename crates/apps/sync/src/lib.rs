@@ -19,6 +19,7 @@
 //!   any time (`engine/background.rs`).
 
 mod batches;
+mod compat;
 mod contents;
 mod damage;
 mod disk;

@@ -21,7 +21,6 @@ use crate::privacy::rule_file::RuleFile;
 use crate::privacy::{Facts, Privacy, Reason, Verdict};
 use crate::report::Problem;
 use crate::selection::Selection;
-use crate::state::State;
 use crate::trees::{Digest, Row, Trees};
 use crate::{names, own_data, programs};
 
@@ -53,30 +52,6 @@ impl Protection {
             despite_git: BTreeMap::new(),
             has_new_rules: false,
         })
-    }
-
-    /// Lets the files that an earlier release was syncing continue, so that an upgrade stops none.
-    pub fn exempt_synced_files(&mut self, local: &impl Local, state: &mut State) {
-        let State { head, trees, .. } = state;
-        let knew_rules = std::mem::replace(&mut head.knows_exemptions, true);
-        if std::mem::replace(&mut head.knows_git_config, true) && knew_rules {
-            return;
-        }
-        let (privacy, facts) = (&mut self.privacy, Facts { is_synced: true, ..Facts::default() });
-        trees.update_all(|path, row| {
-            if row.local.is_some() && row.synced.is_some_and(|it| !it.is_suspended) {
-                privacy.git.load(local, path);
-                // The state does not have a file's mode.
-                let verdict = privacy.decide(path, Facts { is_owner_only: true, ..facts });
-                row.is_exempt |= match verdict.map(|verdict| verdict.reason) {
-                    // Release 0.7.0 has missed only rules of `core.excludesFile`.
-                    Some(Reason::OuterRule(_)) => true,
-                    // Earlier releases, too, stop a hidden file.
-                    Some(Reason::Gitignore(_)) => !knew_rules && !names::is_hidden(path),
-                    _ => false,
-                };
-            }
-        });
     }
 
     /// Removes the entries that are left out from a scan, and remembers them. Returns whether a run

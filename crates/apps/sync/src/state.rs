@@ -13,6 +13,7 @@ use ranch_api::secrets::RULES_JSON;
 use ranch_proto::phext::DEFAULT_PHEXT;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::compat;
 use crate::earlier::{EarlierVersions, fingerprint};
 use crate::error::SyncError;
 use crate::local::Local;
@@ -84,7 +85,7 @@ pub(crate) struct Head {
     pub last_damage_s: Option<u64>,
     #[prost(message, repeated, tag = "12")]
     pub uploads: Vec<OpenUpload>,
-    /// Whether all git-ignored files are left out. False if 0.5.0 or earlier has synced the folder.
+    /// See [`compat::follows_gitignore`].
     #[prost(bool, tag = "13")]
     pub follows_gitignore: bool,
     /// Whether [`Row::is_exempt`] is up to date. Releases up to 0.6.0 drop this flag.
@@ -323,9 +324,7 @@ impl State {
         let changed = trees.unsaved.iter().filter(|path| trees.get(path).local.is_some());
         let mut folders: BTreeSet<_> = changed.flat_map(|path| names::folders_of(path)).collect();
         if !std::mem::replace(has_completed_ids, true) {
-            let files = trees.iter().filter(|(_, row)| row.local.is_some());
-            let all = files.flat_map(|(path, _)| names::folders_of(path));
-            folders.extend(all.filter(|folder| !folder_ids.contains_key(*folder)));
+            folders.extend(compat::folders_without_ids(trees, folder_ids));
         }
         let ids = folders.into_iter().filter_map(|it| Some((it.to_owned(), local.folder_id(it)?)));
         ids.filter(|(folder, id)| folder_ids.insert(folder.clone(), *id) != Some(*id)).collect()

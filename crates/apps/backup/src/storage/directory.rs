@@ -10,9 +10,10 @@ use bytes::Bytes;
 use ranch_platform::atomic_file;
 
 use super::{Access, Lock, Object, PART, READER_TIMEOUT, is_system_entry, platform};
+use crate::compat;
 use crate::error::BackupError;
 
-/// Locked exclusively by the writer. Readers up to version 0.2.0 take a shared lock on it.
+/// Locked exclusively by the writer.
 const WRITER_LOCK: &str = "lock";
 /// Shared by readers, and locked exclusively for pruning.
 const READER_LOCK: &str = "readers";
@@ -139,8 +140,7 @@ impl Directory {
             }
             Access::Prune => self.try_lock(READER_LOCK, File::try_lock)?,
             Access::Read => {
-                // Directories of version 0.2.0 have only the lock of the writer.
-                let mut files = [READER_LOCK, WRITER_LOCK].into_iter();
+                let mut files = [READER_LOCK, compat::READER_LOCK].into_iter();
                 let Some(name) = files.find(|name| self.root.join(name).exists()) else {
                     // A directory that was copied from object storage has neither lock file, and
                     // may be read-only.

@@ -14,6 +14,7 @@ use super::lookups;
 use super::synced_folder::SyncedFolder;
 use super::tenant::{Tenant, Update, last_before_restore};
 use crate::batches::batches;
+use crate::compat;
 use crate::contents::WHOLE_BYTES_MAX;
 use crate::earlier::fingerprint;
 use crate::error::SyncError;
@@ -114,8 +115,7 @@ async fn decide(
             copy_scroll(folder, tenant, path, scroll.contents).await?
         }
         Some(_) => true,
-        // Version 0.4.0 publishes no claims.
-        None => digest == synced.digest || folder.state.earlier.contains(path, digest),
+        None => compat::descends_from_unclaimed(&folder.state, path, digest),
     };
     let (revision, expires) = (scroll.revision, scroll.ttl_s.is_some());
     Ok(keeps_name.then_some(Synced { revision, expires, digest: Digest::default(), ..synced }))

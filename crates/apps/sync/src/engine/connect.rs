@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::synced_folder::SyncedFolder;
 use super::tenant::Tenant;
 use super::{Options, claims};
+use crate::compat;
 use crate::error::SyncError;
 use crate::local::Local;
 use crate::names;
@@ -122,9 +123,7 @@ async fn reconnect(
         known.extend(synced.map(|synced| (path.to_owned(), synced)));
         row.remote = None;
     });
-    let Head { follows_gitignore, knows_exemptions, knows_git_config, .. } = folder.state.head;
-    folder.state.head =
-        Head { follows_gitignore, knows_exemptions, knows_git_config, ..Head::default() };
+    folder.state.head = compat::reset(&folder.state.head);
     tenant.apply(&mut folder.state, listing).await?;
     for (path, synced) in known {
         folder.state.trees.update(&path, |row| {

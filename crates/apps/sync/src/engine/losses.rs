@@ -2,7 +2,8 @@
 //! part of the state, because a mass change can arrive in many parts.
 
 use super::synced_folder::SyncedFolder;
-use crate::damage::{Damage, is_readable};
+use crate::compat;
+use crate::damage::Damage;
 use crate::local::Local;
 use crate::names;
 use crate::report::Side;
@@ -106,9 +107,7 @@ pub fn judge(
 ) -> Option<Damage> {
     let synced =
         version_at_risk(&folder.state.trees, path).filter(|synced| synced.digest != digest)?;
-    // Version 0.4.0 has not stored whether a version is readable.
-    let was_readable =
-        synced.is_readable || folder.base(synced.digest).is_some_and(|it| is_readable(&it));
+    let was_readable = compat::was_readable(&synced, |digest| folder.base(digest));
     // After a restore, the synced version is unknown, and may itself be the earlier one.
     Damage::of(contents, was_readable, is_earlier && synced.digest != Digest::default())
 }

@@ -12,6 +12,7 @@ use std::fs::File;
 use ranch_api::secrets::Secrets;
 
 use super::Options;
+use crate::compat;
 use crate::contents::{Checksum, Contents};
 use crate::error::SyncError;
 use crate::holds::{Holds, Until, attempt};
@@ -42,10 +43,10 @@ pub struct SyncedFolder<L> {
 
 impl<L: Local> SyncedFolder<L> {
     pub fn new(mut local: L, mut state: State, options: &Options) -> Result<Self, SyncError> {
-        state.head.follows_gitignore |= state.location().is_none();
+        let follows_git = compat::follows_gitignore(&mut state.head);
         let memory = std::mem::take(&mut state.memory);
-        let mut protection = Protection::new(&mut local, memory, state.head.follows_gitignore)?;
-        protection.exempt_synced_files(&local, &mut state);
+        let mut protection = Protection::new(&mut local, memory, follows_git)?;
+        compat::exempt_synced_files(&mut state, &mut protection.privacy, &local);
         Ok(Self {
             local,
             state,
