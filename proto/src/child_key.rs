@@ -17,6 +17,7 @@ use crate::api_key::KeyHash;
 use crate::directory::Directory;
 use crate::grant::{at_most, intersect, is_running, valid_key};
 use crate::pattern::{self, FolderOverlap, Pattern};
+use crate::schema::meta_refusal::Code;
 use crate::schema::{KeyRecord, RevokeDescendant, Role, ScopeRule, record::Entity};
 use crate::scope::RULES_MAX;
 use crate::versions::Feature;
@@ -34,49 +35,47 @@ pub const DEPTH_MAX: usize = 4;
 /// Maximum encoded size of a child key's scope, in bytes. Every process keeps it in memory.
 pub const SCOPE_BYTES_MAX: usize = 2 << 10;
 
-/// Why a child key is not added or revoked. Replicas store these messages, so they must not be
-/// reworded after their release.
+/// Why a child key is not added or revoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", Code::from(*self))]
 pub enum ChildKeyError {
-    #[error("creating keys needs cluster version 8; the operator must upgrade all nodes")]
     Version,
-    #[error("the operator has turned off keys that tenants create; ask the operator for a key")]
     TurnedOff,
-    #[error("this needs a valid key of a tenant; administrators use `ranch tenant key`")]
     InvalidKey,
-    #[error(
-        "this key may not create keys; use the key that the tenant was created with, or one that \
-         was created with --manage-keys on"
-    )]
     NotManager,
-    #[error("this key may not erase history, so it cannot give that right to a new key")]
     CannotErase,
-    #[error("keys can be nested {DEPTH_MAX} levels deep, so the new key cannot manage keys")]
     TooDeep,
-    #[error("this key may only read the requested scrolls; create the new key with --role ro")]
     ReadOnly,
-    #[error(
-        "rule {number} of the scope is not within this key's scope; choose one of this key's \
-         rules, or a folder inside one, such as ./notes/todo/"
-    )]
     OutOfScope { number: usize },
-    #[error("the scope exceeds {RULES_MAX} rules or {SCOPE_BYTES_MAX} bytes; give fewer rules")]
     ScopeTooLarge,
-    #[error("a key with another parent has this label; choose another label")]
     LabelTaken,
-    #[error("the new key's id is in use; try again")]
     IdTaken,
-    #[error("this tenant has reached its limit of {KEYS_MAX} keys; revoke one first")]
     TooMany,
-    #[error(
-        "this tenant has reached its limit of {RECORDS_MAX} keys, including revoked ones; ask the \
-         operator to revoke the key that created them, with `ranch tenant key revoke`"
-    )]
     TooManyRevoked,
-    #[error("this tenant has created or revoked too many keys; try again in {wait_s} s")]
     TooOften { wait_s: u64 },
-    #[error("this key has no descendant with this id; `ranch key list` shows them")]
     NoDescendant,
+}
+
+impl From<ChildKeyError> for Code {
+    fn from(error: ChildKeyError) -> Self {
+        match error {
+            ChildKeyError::Version => Self::ChildNeedsVersion(()),
+            ChildKeyError::TurnedOff => Self::ChildTurnedOff(()),
+            ChildKeyError::InvalidKey => Self::ChildInvalidKey(()),
+            ChildKeyError::NotManager => Self::ChildNotManager(()),
+            ChildKeyError::CannotErase => Self::ChildCannotErase(()),
+            ChildKeyError::TooDeep => Self::ChildTooDeep(()),
+            ChildKeyError::ReadOnly => Self::ChildReadOnly(()),
+            ChildKeyError::OutOfScope { number } => Self::ChildOutOfScope(number as u64),
+            ChildKeyError::ScopeTooLarge => Self::ChildScopeTooLarge(()),
+            ChildKeyError::LabelTaken => Self::ChildLabelTaken(()),
+            ChildKeyError::IdTaken => Self::ChildIdTaken(()),
+            ChildKeyError::TooMany => Self::ChildTooMany(()),
+            ChildKeyError::TooManyRevoked => Self::ChildTooManyRevoked(()),
+            ChildKeyError::TooOften { wait_s } => Self::ChildTooOften(wait_s),
+            ChildKeyError::NoDescendant => Self::ChildNoDescendant(()),
+        }
+    }
 }
 
 impl KeyRecord {

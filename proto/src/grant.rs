@@ -10,6 +10,7 @@ use crate::coordinate::{self, PATH_MARK};
 use crate::directory::Directory;
 use crate::pattern::{self, FolderOverlap, Pattern};
 use crate::phext::PhextName;
+use crate::schema::meta_refusal::Code;
 use crate::schema::scope_rule::Access;
 use crate::schema::{AccessToken, AddGrant, Grace, Grant, KeyRecord, RenewGrant, Role, ScopeRule};
 use crate::versions::Feature;
@@ -40,42 +41,43 @@ const CLOCK_TOLERANCE_MS: u64 = 15 * MINUTE_MS;
 /// it may be in flight during a renewal.
 const ACCESS_TOKENS_MAX: usize = 2;
 
-/// Why a grant is not added or renewed. Replicas store these messages, so they must not be reworded
-/// after their release.
+/// Why a grant is not added or renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", Code::from(*self))]
 pub enum GrantError {
-    #[error("OAuth needs cluster version 5; the operator must upgrade all nodes")]
     Version,
-    #[error("this is not a valid key of a tenant; it may have expired or been revoked")]
     InvalidKey,
-    #[error("the tenant of this key is disabled")]
     TenantDisabled,
-    #[error("this key may only read here; choose read-only access, or enter another key")]
     ReadOnly,
-    #[error("the operator has turned off keys that tenants create; choose read-only access")]
     TurnedOff,
-    #[error("this is not the name of a phext; enter a name like index, or leave it empty")]
     InvalidPhext,
-    #[error("this is not a folder; enter a path without wildcards, like notes/work")]
     InvalidFolder,
-    #[error("this key has no access to this phext or folder")]
     OutOfScope,
-    #[error(
-        "the scope of this key has a pattern that cannot be limited to this folder; leave the \
-         folder empty, or enter another key"
-    )]
     Indivisible,
-    #[error(
-        "this key has reached its limit of {GRANTS_MAX} connections; ask the operator to revoke \
-         some, or enter another key"
-    )]
     TooMany,
-    #[error("the id of the grant is in use; try again")]
     IdTaken,
-    #[error("the grant has expired or was revoked")]
     Ended,
-    #[error("the tokens were refreshed too often; try again in {wait_s} s")]
     TooOften { wait_s: u64 },
+}
+
+impl From<GrantError> for Code {
+    fn from(error: GrantError) -> Self {
+        match error {
+            GrantError::Version => Self::GrantNeedsVersion(()),
+            GrantError::InvalidKey => Self::GrantInvalidKey(()),
+            GrantError::TenantDisabled => Self::GrantTenantDisabled(()),
+            GrantError::ReadOnly => Self::GrantReadOnly(()),
+            GrantError::TurnedOff => Self::GrantTurnedOff(()),
+            GrantError::InvalidPhext => Self::GrantInvalidPhext(()),
+            GrantError::InvalidFolder => Self::GrantInvalidFolder(()),
+            GrantError::OutOfScope => Self::GrantOutOfScope(()),
+            GrantError::Indivisible => Self::GrantIndivisible(()),
+            GrantError::TooMany => Self::GrantTooMany(()),
+            GrantError::IdTaken => Self::GrantIdTaken(()),
+            GrantError::Ended => Self::GrantEnded(()),
+            GrantError::TooOften { wait_s } => Self::GrantTooOften(wait_s),
+        }
+    }
 }
 
 impl KeyRecord {

@@ -24,6 +24,7 @@ pub mod join_token;
 mod key_error;
 pub mod limit;
 pub mod media_type;
+mod meta_refusal;
 pub mod metrics;
 pub mod parts;
 mod patch;

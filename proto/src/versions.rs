@@ -64,6 +64,8 @@ pub enum Feature {
     Readmission,
     /// The meta group stores the delay after which dead nodes are replaced, and a pause.
     Healing,
+    /// The meta group stores its refusals as codes, without their words.
+    RefusalCodes,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
@@ -171,6 +173,7 @@ impl Feature {
             | Self::ListedMoves
             | Self::PrivateLoopback
             | Self::Healing
+            | Self::RefusalCodes
             | Self::Readmission => 10,
             Self::LateKeyPruning | Self::CompleteUndo | Self::KeySuccessors | Self::BackupTurns => {
                 9

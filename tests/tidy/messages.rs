@@ -50,7 +50,7 @@ fn has_fixed_plural(text: &str) -> bool {
 }
 
 /// The string literals of a file of Rust, without those of its tests.
-fn literals(source: &str) -> Vec<String> {
+pub fn literals(source: &str) -> Vec<String> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or(source);
     let joined: String = code.split("\\\n").map(str::trim_start).collect();
     let joined = joined.replace("\\\"", "").replace("'\"'", "");

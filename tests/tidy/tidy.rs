@@ -8,6 +8,7 @@ mod long_tests;
 mod messages;
 mod node_handles;
 mod old_features;
+mod replicated_words;
 mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,6 +6,7 @@ mod arbitrary;
 mod coordinate;
 mod grant;
 mod matching;
+mod meta_refusal;
 mod old_pattern;
 mod path;
 mod pattern;

@@ -62,7 +62,9 @@ impl EntryCodec for MetaCodec {
 
     fn outcomes(applied: ApplyResult) -> Option<Vec<MetaResult>> {
         match applied {
-            ApplyResult::Meta(results) => Some(results),
+            ApplyResult::Meta(results) => {
+                Some(results.into_iter().map(MetaResult::explained).collect())
+            }
             ApplyResult::Nothing | ApplyResult::Commands(_) => None,
         }
     }

@@ -2,13 +2,14 @@
 //!
 //! A pure function ([`plan`]) checks each command against the directory and returns the records to
 //! put or remove. This file applies them to the rows, to the directory that this process shares,
-//! and to the feed of changes. Every command is remembered by its request id, also if it was
+//! and to the feed of changes. Every command is remembered by its request id, even if it was
 //! refused, so a router's retry gets the first answer. A client's retry gets it by its idempotency
 //! key ([`first_results`]).
 
 mod dedup;
 mod feed;
 mod first_results;
+mod in_memory;
 mod plan;
 mod preview;
 mod records;
@@ -19,6 +20,7 @@ use bytes::Bytes;
 use dedup::MetaDedup;
 pub use feed::{FeedPosition, MetaFeed};
 use first_results::FirstResults;
+pub use in_memory::apply_to_directory;
 use plan::{Plan, Refusal};
 pub use preview::MetaPreview;
 use prost::Message;
@@ -26,9 +28,11 @@ use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::meta_command::Action;
-use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, MetaStatus};
+use ranch_proto::schema::meta_refusal::Code;
+use ranch_proto::schema::{MetaCommand, MetaEntry, MetaRefusal, MetaResult, MetaStatus};
 use ranch_proto::versions::{Feature, SupportedVersions};
 
+use crate::compat;
 use crate::db::apply::machine::{ApplyResult, Machine, check_entry};
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
@@ -84,7 +88,7 @@ impl MetaMachine {
         batch: &mut ApplyBatch,
     ) -> Result<MetaResult, StateError> {
         let Some(id) = RequestId::from_slice(&command.request_id) else {
-            return Ok(refused(Refusal::invalid("a command without a request id of 16 bytes")));
+            return Ok(refused(Refusal::invalid(Code::NoRequestId(()))));
         };
         if let Some(first) = self.dedup.find(&id) {
             return Ok(first.clone());
@@ -122,7 +126,9 @@ impl MetaMachine {
                 }
                 self.execute(plan, batch)
             }
-            Err(refusal) => refused(refusal),
+            Err(refusal) => {
+                compat::meta::as_stored(&self.feed.directory().read(), refused(refusal))
+            }
         }
     }
 
@@ -170,25 +176,8 @@ impl Machine for MetaMachine {
     }
 }
 
-/// Applies a command to a directory in memory, for tests of routers.
-#[doc(hidden)]
-pub fn apply_to_directory(
-    directory: &mut Directory,
-    action: Option<Action>,
-    stamp_ms: u64,
-) -> MetaResult {
-    let plan = plan::plan(directory, CachedRing::default().get(directory), action, stamp_ms);
-    plan.map_or_else(refused, |plan| {
-        let descendants = plan.ended_descendants(directory);
-        for record in plan.records {
-            directory.apply(record);
-            directory.epoch += 1;
-        }
-        let (status, epoch) = (MetaStatus::MetaOk.into(), directory.epoch);
-        MetaResult { status, record: plan.answer, epoch, descendants, ..MetaResult::default() }
-    })
-}
-
-fn refused(refusal: Refusal) -> MetaResult {
-    MetaResult { status: refusal.status.into(), reason: refusal.reason, ..MetaResult::default() }
+/// Without the refusal's words, which the node adds when it answers.
+fn refused(Refusal { status, code }: Refusal) -> MetaResult {
+    let refusal = Some(MetaRefusal { code: Some(code) });
+    MetaResult { status: status.into(), refusal, ..MetaResult::default() }
 }

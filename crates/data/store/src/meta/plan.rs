@@ -22,11 +22,9 @@ mod tenants;
 use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{MetaStatus, Record, ShardRecord, meta_command, record::Entity};
 use ranch_proto::versions::Feature;
-
-/// The reason for refusing a command whose action is missing or unknown.
-const NO_ACTION: &str = "a command that asks for nothing";
 
 /// The effect of a command.
 #[derive(Debug, Default, PartialEq)]
@@ -63,25 +61,24 @@ impl Plan {
     }
 }
 
-/// Why a command is refused. Replicas store the reason and compare their rows, even while some of
-/// them run an older version. So a reason that has been released must never be reworded.
+/// Why a command is refused. Replicas store this and compare their rows, so it has no words.
 #[derive(Debug, PartialEq)]
 pub(super) struct Refusal {
     pub(super) status: MetaStatus,
-    pub(super) reason: String,
+    pub(super) code: Code,
 }
 
 impl Refusal {
-    pub(super) fn invalid(reason: impl Into<String>) -> Self {
-        Self { status: MetaStatus::MetaInvalid, reason: reason.into() }
+    pub(super) const fn invalid(code: Code) -> Self {
+        Self { status: MetaStatus::MetaInvalid, code }
     }
 
-    fn exists(reason: impl Into<String>) -> Self {
-        Self { status: MetaStatus::MetaExists, reason: reason.into() }
+    const fn exists(code: Code) -> Self {
+        Self { status: MetaStatus::MetaExists, code }
     }
 
-    fn not_found(reason: impl Into<String>) -> Self {
-        Self { status: MetaStatus::MetaNotFound, reason: reason.into() }
+    const fn not_found(code: Code) -> Self {
+        Self { status: MetaStatus::MetaNotFound, code }
     }
 }
 
@@ -104,13 +101,13 @@ fn plan_command(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     use meta_command::Action as Request;
-    let command = command.ok_or_else(|| Refusal::invalid(NO_ACTION))?;
+    let command = command.ok_or_else(|| Refusal::invalid(Code::NoAction(())))?;
     if let Request::Bootstrap(bootstrap) = command {
         return nodes::bootstrap(directory, bootstrap, stamp_ms);
     }
     if directory.cluster.is_none() {
-        let reason = "this ranch has not been bootstrapped yet".to_owned();
-        return Err(Refusal { status: MetaStatus::MetaNotBootstrapped, reason });
+        let code = Code::NotBootstrapped(());
+        return Err(Refusal { status: MetaStatus::MetaNotBootstrapped, code });
     }
     if let Request::AddTenant(_)
     | Request::RestoreTenant(_)
@@ -120,7 +117,7 @@ fn plan_command(
         recovery::check_reconciled(directory)?;
     }
     match command {
-        Request::Bootstrap(_) => Err(Refusal::exists("this ranch is bootstrapped already")),
+        Request::Bootstrap(_) => Err(Refusal::exists(Code::Bootstrapped(()))),
         Request::Join(join) => nodes::join(directory, join, stamp_ms),
         Request::AddTenant(put) => tenants::add(directory, ring, put, stamp_ms),
         Request::SetTenant(put) => tenants::set(directory, put, stamp_ms),
@@ -169,7 +166,7 @@ fn plan_command(
 
 fn shard_initialized(directory: &Directory, shard: GroupId) -> Result<Plan, Refusal> {
     let known = directory.shards.get(&shard);
-    let known = known.ok_or_else(|| Refusal::not_found(format!("there is no shard {shard}")))?;
+    let known = known.ok_or_else(|| Refusal::not_found(Code::NoShard(shard.0)))?;
     if known.initialized {
         return Ok(Plan::unchanged(Entity::Shard(known.clone())));
     }

@@ -6,6 +6,8 @@ use ranch_proto::schema::{
     Bootstrap, KeyRecord, MetaCommand, MetaStatus, NodeRecord, PatchTenant, PutTenant, RemoveKey,
     TenantPurged, TenantRecord, meta_command::Action, patch_tenant::Field, record::Entity as Is,
 };
+use ranch_proto::versions::Feature;
+use ranch_store::keys::{self, Kind};
 
 use crate::meta_support::*;
 
@@ -196,6 +198,25 @@ fn a_retry_gets_the_first_answer_even_after_a_restart() {
     }
     let nameless = MetaCommand { request_id: Vec::new().into(), ..first };
     assert_eq!(meta.send(nameless).status(), MetaStatus::MetaInvalid);
+}
+
+#[test]
+fn a_stored_refusal_has_words_only_below_version_10() {
+    let since = Feature::RefusalCodes.since();
+    let coded: &[u8] = b"\x08\x03\x3a\x06\xb2\x03\x03ann";
+    let of_0_8_0: &[u8] = b"\x08\x03\x1a\x16there is no tenant ann";
+    for (version, stored) in [(since - 1, of_0_8_0), (since, coded)] {
+        let mut meta = Meta::at_version(version, bootstrap());
+        let (_, reason) = meta.refused(Action::PurgeTenant("ann".into()));
+        assert_eq!(reason, "there is no tenant ann");
+        let mut last = Vec::new();
+        let keep = |_: &[u8], row: &[u8]| {
+            last = row.to_vec();
+            true
+        };
+        meta.store().visit_rows(keys::kind_bounds(GroupId::META, Kind::MetaDedup), keep).unwrap();
+        assert_eq!(&last[1 + 16 + 4..], stored, "after the version, the id and the length");
+    }
 }
 
 fn patch(id: &str, fields: &[Field], values: TenantRecord) -> Action {

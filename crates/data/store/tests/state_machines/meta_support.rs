@@ -68,7 +68,7 @@ impl Meta {
         self.next += 1;
         let entry = entry(index, vec![command]);
         match self.machine().replay([entry]).unwrap().remove(0) {
-            ApplyResult::Meta(mut results) => results.remove(0),
+            ApplyResult::Meta(mut results) => results.remove(0).explained(),
             other => panic!("not answers of the meta group: {other}"),
         }
     }

@@ -3,6 +3,7 @@
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::change_repository::Change;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{
     BackupRecord, BackupResult, ChangeRepository, Record, RepositoryRecord, record::Entity,
 };
@@ -106,19 +107,19 @@ pub(super) fn change(
         Some(Change::Schedule(interval_s @ 1..)) => {
             let others = backup.repositories.iter().filter(|it| it.name != name);
             if others.filter(|it| it.interval_s > 0).count() >= SCHEDULES_MAX {
-                return Err(Refusal::invalid("a cluster has at most 16 schedules; remove one"));
+                return Err(Refusal::invalid(Code::SchedulesMax(SCHEDULES_MAX as u32)));
             }
             find_or_add(&mut backup, &name).schedule(interval_s, machine, stamp_ms);
         }
         Some(Change::Claim(_)) => {
             let found = backup.repositories.iter_mut().find(|it| it.name == name);
             let due = found.filter(|it| it.is_due(&machine, stamp_ms));
-            let due = due.ok_or_else(|| Refusal::exists("no backup is due"))?;
+            let due = due.ok_or_else(|| Refusal::exists(Code::NoBackupDue(())))?;
             due.claim(machine, stamp_ms, directory.allows(Feature::BackupTurns));
         }
         Some(Change::Forget(_)) => backup.repositories.retain(|it| it.name != name),
         Some(Change::Schedule(0)) | None => {
-            return Err(Refusal::invalid("a schedule needs an interval"));
+            return Err(Refusal::invalid(Code::NoInterval(())));
         }
     }
     Ok(Plan::single(put(Entity::Backup(backup))))

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::CERTIFICATE_ID_BYTES;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{Revocation, record::Entity};
 
 use super::{Plan, Refusal, put};
 
 pub(super) fn revoke(directory: &Directory, id: Bytes, stamp_ms: u64) -> Result<Plan, Refusal> {
     if id.len() != CERTIFICATE_ID_BYTES {
-        return Err(Refusal::invalid("the id of a certificate must have 16 bytes"));
+        return Err(Refusal::invalid(Code::BadCertificateId(())));
     }
     if let Some(known) = directory.revoked_certificates.get(&id[..]) {
         return Ok(Plan::unchanged(Entity::RevokedCertificate(known.clone())));

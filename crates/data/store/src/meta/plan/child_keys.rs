@@ -73,5 +73,5 @@ pub(super) fn revoke_orphans(keys: &mut [KeyRecord]) {
 }
 
 fn refusal(error: ChildKeyError) -> Refusal {
-    Refusal::invalid(error.to_string())
+    Refusal::invalid(error.into())
 }

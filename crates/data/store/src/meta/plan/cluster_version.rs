@@ -1,6 +1,7 @@
 //! The cluster version, which decides the formats that are written.
 
 use ranch_proto::directory::Directory;
+use ranch_proto::schema::meta_refusal::{Code, VersionGap};
 use ranch_proto::schema::{ClusterRecord, NodeRecord, RaiseVersion, record::Entity};
 use ranch_proto::versions::VersionRange;
 
@@ -14,17 +15,16 @@ pub(super) fn raise(directory: &Directory, raise: RaiseVersion) -> Result<Plan, 
     }
     let lacks_support = |node: &&NodeRecord| !formats(node).contains(raise.to);
     if let Some(node) = directory.nodes.values().find(lacks_support) {
-        return Err(Refusal::exists(format!(
-            "node {} ({}) runs version {}, which can do cluster version {} and not {}: upgrade it, \
-             or remove it from the ranch",
-            node.id,
-            node.name,
-            node.version,
-            formats(node),
-            raise.to
-        )));
+        return Err(Refusal::exists(Code::NodeLacksVersion(gap(node, raise.to))));
     }
     Ok(Plan::single(put(Entity::Cluster(ClusterRecord { version: raise.to, ..known }))))
+}
+
+/// The details of a refusal because a node's binary does not support a cluster version.
+pub(super) fn gap(node: &NodeRecord, version: u32) -> VersionGap {
+    let VersionRange { min: format_min, max: format_max } = formats(node);
+    let (name, release) = (node.name.clone(), node.version.clone());
+    VersionGap { version, node: node.id, name, release, format_min, format_max }
 }
 
 /// The cluster versions that a node's binary supports.

@@ -2,6 +2,7 @@
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::is_tenant_id;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{FileEntries, FileEntry, Record, record::Entity};
 
 use super::{Plan, Refusal, put};
@@ -14,13 +15,13 @@ const STATES_MAX: usize = 16;
 /// Records entries, and removes those without states.
 pub(super) fn put_all(directory: &Directory, request: FileEntries) -> Result<Plan, Refusal> {
     if request.entries.len() > ENTRIES_MAX {
-        return Err(Refusal::invalid(format!("more than {ENTRIES_MAX} entries of a tenants file")));
+        return Err(Refusal::invalid(Code::FileEntriesMax(ENTRIES_MAX as u32)));
     }
     let is_valid = |entry: &FileEntry| {
         (entry.id.is_empty() || is_tenant_id(&entry.id)) && entry.states.len() <= STATES_MAX
     };
     if let Some(entry) = request.entries.iter().find(|entry| !is_valid(entry)) {
-        return Err(Refusal::invalid(format!("the file entry {:?} is not valid", entry.id)));
+        return Err(Refusal::invalid(Code::BadFileEntry(entry.id.clone())));
     }
     let changed = request.entries.into_iter().filter_map(|entry| {
         let known = directory.file_entries.get(&entry.id);

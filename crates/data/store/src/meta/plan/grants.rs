@@ -51,7 +51,7 @@ pub(super) fn removals(
 
 fn refusal(error: GrantError) -> Refusal {
     match error {
-        GrantError::TooOften { .. } => Refusal::exists(error.to_string()),
-        _ => Refusal::invalid(error.to_string()),
+        GrantError::TooOften { .. } => Refusal::exists(error.into()),
+        _ => Refusal::invalid(error.into()),
     }
 }

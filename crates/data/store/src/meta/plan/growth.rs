@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::NodeId;
+use ranch_proto::schema::meta_refusal::{Code, TooFewNodes};
 use ranch_proto::schema::{
     ChangeCluster, ClusterRecord, Growth, HomeZones, Loads, NewShard, ShardRecord, record::Entity,
 };
@@ -22,25 +23,20 @@ pub(super) fn change_cluster(
     let before = directory.shards.len() as u32;
     let shards = change.shards.unwrap_or(before);
     if shards < before {
-        return Err(Refusal::exists(format!(
-            "the cluster has {before} shards, and shards cannot be removed: their Raft groups \
-             answer retries and fence the tenants that have left them; idle shards cost little"
-        )));
+        return Err(Refusal::exists(Code::FewerShardsThan(before)));
     }
     if let Some(replicas) = change.replicas.filter(|replicas| *replicas != cluster.replicas) {
         let nodes = directory.nodes_for_replicas();
         if replicas == 0 || nodes < replicas as usize {
-            return Err(Refusal::exists(format!(
-                "{replicas} replicas need as many nodes, and the cluster has {nodes}; add nodes \
-                 first"
-            )));
+            let details = TooFewNodes { replicas, nodes: nodes as u32 };
+            return Err(Refusal::exists(Code::TooFewNodes(details)));
         }
         cluster.replicas = replicas;
     }
     for id in (before..shards).map(|last| last + 1) {
         let new = change.new_shards.iter().find(|new| new.id == id);
         let record = new.and_then(|new| new_shard(directory, new));
-        let changed = || Refusal::exists("the nodes or shards have changed meanwhile; try again");
+        let changed = || Refusal::exists(Code::LayoutChanged(()));
         records.push(put(Entity::Shard(record.ok_or_else(changed)?)));
         cluster.growth.get_or_insert(Growth {
             from_shards: before,

@@ -7,13 +7,14 @@ use std::collections::HashSet;
 
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{
     KeyRecord, Record, RemoveKey, ReplaceKey, Revocation, Role, record::Entity,
 };
 use ranch_proto::versions::Feature;
 
 use super::tenants::find_usable;
-use super::{NO_ACTION, Plan, Refusal, child_keys, grants, put};
+use super::{Plan, Refusal, child_keys, grants, put};
 
 /// Adds a key of a tenant, or of administrators if it names no tenant.
 pub(super) fn add_key(
@@ -76,7 +77,7 @@ pub(super) fn revoke_of_machines(directory: &Directory, nodes: &[u32]) -> Vec<Re
 pub(super) fn mark_from_file(directory: &Directory, hash: &[u8]) -> Result<Plan, Refusal> {
     check_version(directory)?;
     let key = KeyHash::from_slice(hash).and_then(|hash| directory.key_by_hash(&hash));
-    let key = key.ok_or_else(|| Refusal::not_found("there is no key with this hash"))?;
+    let key = key.ok_or_else(|| Refusal::not_found(Code::NoKeyWithHash(())))?;
     let records = vec![put(KeyRecord { from_file: true, ..key.clone() }.into_entity())];
     Ok(Plan { records, answer: None })
 }
@@ -97,12 +98,9 @@ pub(super) fn replace_key(
             (heir.is_manager() || !key.is_manager()) && (heir.may_erase() || !key.may_erase());
         !tenant.is_empty() && is_other && may_manage && (is_equal || heir.role() == Role::ReadWrite)
     });
-    let heir = heir.filter(|heir| heir.is_valid_at(stamp_ms)).ok_or_else(|| {
-        Refusal::exists(
-            "the successor must be another valid key that an operator has added to this tenant, \
-             with the same role, scope and right to manage keys, or without any restriction",
-        )
-    })?;
+    let heir = heir
+        .filter(|heir| heir.is_valid_at(stamp_ms))
+        .ok_or_else(|| Refusal::exists(Code::BadSuccessor(())))?;
     let mut plan = Plan::single(child_keys::revocation(key));
     if key.from_file {
         plan.records.push(put(Entity::Key(KeyRecord { from_file: true, ..heir.clone() })));
@@ -110,10 +108,7 @@ pub(super) fn replace_key(
     for child in directory.descendants(key).filter(|it| !it.revoked) {
         let is_direct = child.parent_hash() == Some(&key.hash[..]);
         if is_direct && child.expires_ms.unwrap_or(u64::MAX) > heir.expires_ms.unwrap_or(u64::MAX) {
-            let id = &child.key_id;
-            return Err(Refusal::exists(format!(
-                "the successor expires before the child {id}; revoke that, or choose another key"
-            )));
+            return Err(Refusal::exists(Code::ChildOutlivesSuccessor(child.key_id.clone())));
         }
         let mut between = directory.ancestors(child).take_while(|it| it.hash != key.hash);
         let inherits = child.inherits_expiry && between.all(|it| it.inherits_expiry);
@@ -136,14 +131,14 @@ pub(super) fn replace_key(
 }
 
 fn check_version(directory: &Directory) -> Result<(), Refusal> {
-    let refusal = || Refusal::invalid(NO_ACTION);
+    let refusal = || Refusal::invalid(Code::NoAction(()));
     // Older nodes do not know these commands, and store this reason.
     directory.allows(Feature::KeySuccessors).then_some(()).ok_or_else(refusal)
 }
 
 fn find_key<'a>(directory: &'a Directory, owner: &str, id: &str) -> Result<&'a KeyRecord, Refusal> {
     let found = directory.keys_of(owner).find(|key| key.key_id == id);
-    found.ok_or_else(|| Refusal::not_found(format!("there is no key {id}")))
+    found.ok_or_else(|| Refusal::not_found(Code::NoKey(id.to_owned())))
 }
 
 /// Revokes a key by its public name, and its descendants. These stay revoked even if a tenants file
@@ -181,10 +176,7 @@ fn revoke(
         return Ok(Plan::single(record));
     }
     if is_admin && directory.is_last_admin_key(&key.key_id, stamp_ms) {
-        let name = &key.key_id;
-        return Err(Refusal::exists(format!(
-            "{name} is the last valid admin key: add another one before you revoke it"
-        )));
+        return Err(Refusal::exists(Code::LastAdminKey(key.key_id.clone())));
     }
     if is_admin || !remove.forget {
         return Ok(Plan::single(record));
@@ -215,11 +207,10 @@ pub(super) fn new_keys(
     for key in keys {
         let hash = check_key(&key, owner)?;
         if directory.has_key(&hash) || !hashes.insert(hash) {
-            return Err(Refusal::exists("this key is in use already"));
+            return Err(Refusal::exists(Code::KeyHashTaken(())));
         }
         if !names.insert(key.key_id.clone()) {
-            let name = &key.key_id;
-            return Err(Refusal::exists(format!("there is a key named {name} already")));
+            return Err(Refusal::exists(Code::KeyNameTaken(key.key_id)));
         }
         let withdrawn = directory.withdrawn_keys.get(&key.hash[..]).cloned();
         records.push(put(Entity::Key(KeyRecord { created_ms: stamp_ms, ..key })));
@@ -231,13 +222,13 @@ pub(super) fn new_keys(
 }
 
 pub(super) fn check_key(key: &KeyRecord, owner: &str) -> Result<KeyHash, Refusal> {
-    let hash = KeyHash::from_slice(&key.hash)
-        .ok_or_else(|| Refusal::invalid("a key's hash must have 32 bytes"))?;
+    let hash =
+        KeyHash::from_slice(&key.hash).ok_or_else(|| Refusal::invalid(Code::BadKeyHash(())))?;
     if key.tenant != owner {
-        return Err(Refusal::invalid("a key must name the tenant it is made with"));
+        return Err(Refusal::invalid(Code::KeyOfOtherTenant(())));
     }
     if key.key_id.is_empty() {
-        return Err(Refusal::invalid("a key needs a name"));
+        return Err(Refusal::invalid(Code::KeyWithoutName(())));
     }
     let role = match key.role() {
         Role::Admin => owner.is_empty(),
@@ -249,17 +240,12 @@ pub(super) fn check_key(key: &KeyRecord, owner: &str) -> Result<KeyHash, Refusal
         Role::Unspecified => false,
     };
     if !role {
-        return Err(Refusal::invalid(
-            "tenants have keys to read or write, administrators admin keys",
-        ));
+        return Err(Refusal::invalid(Code::BadKeyRole(())));
     }
     // Reject a scoped key without rules, as in a backup that an older version has processed, and
     // the reverse. A revoked child key has no rules.
     if key.is_scoped() == key.scope.is_empty() && !(key.revoked && key.parent.is_some()) {
-        return Err(Refusal::invalid(format!(
-            "the scope of key {} does not fit its role",
-            key.key_id
-        )));
+        return Err(Refusal::invalid(Code::BadKeyScope(key.key_id.clone())));
     }
     Ok(hash)
 }

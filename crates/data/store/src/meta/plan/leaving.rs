@@ -3,6 +3,7 @@
 use ranch_proto::directory::Directory;
 use ranch_proto::hex;
 use ranch_proto::ids::{NodeId, ReplicaId};
+use ranch_proto::schema::meta_refusal::{Code, NodeNeeded, ShardOnNode};
 use ranch_proto::schema::{
     DrainNode, JoinToken, MarkNodeLost, NodeRecord, Record, RemovedNode, Revocation, ShardRecord,
     record::Entity,
@@ -33,12 +34,8 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
     let is_pair = directory.nodes.len() == 2 && directory.allows(Feature::MachineKeys);
     let needed = if is_pair { 1 } else { directory.nodes_needed() };
     if stay < needed {
-        return Err(Refusal::exists(format!(
-            "without node {id} ({}) there would be {stay} nodes for {needed} copies of each \
-             shard: add a machine first, then remove this one. A replacement at the same address \
-             must use another port, or join with --replace",
-            node.name
-        )));
+        let (name, remaining, needed) = (node.name.clone(), stay as u32, needed as u32);
+        return Err(Refusal::exists(Code::NodeNeeded(NodeNeeded { id, name, remaining, needed })));
     }
     Ok(update(node, NodeRecord { leaving: true, ..node.clone() }))
 }
@@ -55,12 +52,12 @@ pub(super) fn replace(directory: &Directory, old: &NodeRecord, stamp_ms: u64) ->
 /// Ends a dead node's access, and lets a machine with another key take its id.
 pub(super) fn readmit(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Plan, Refusal> {
     if !directory.allows(Feature::Readmission) {
-        return Err(Refusal::invalid(super::NO_ACTION));
+        return Err(Refusal::invalid(Code::NoAction(())));
     }
     let node = find_node(directory, id)?;
     if node.machine_key.is_empty() || node.leaving {
-        let state = if node.leaving { "is leaving" } else { "has no machine key" };
-        return Err(Refusal::exists(format!("{} {state}, so nothing was changed", node.name)));
+        let code = if node.leaving { Code::ReadmittedNodeLeaving } else { Code::NoMachineKey };
+        return Err(Refusal::exists(code(node.name.clone())));
     }
     let answer = put(Entity::Node(NodeRecord { readmitted: true, ..node.clone() }));
     let mut records = revoke_keys(directory, node, stamp_ms);
@@ -86,11 +83,10 @@ pub(super) fn forget(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Pl
     }
     let node = find_node(directory, id)?;
     if !node.leaving {
-        return Err(Refusal::exists(format!("node {id} is not leaving")));
+        return Err(Refusal::exists(Code::NodeNotLeaving(id)));
     }
     if let Some(shard) = directory.shards.values().find(|shard| is_on(shard, NodeId(id))) {
-        let reason = format!("shard {} is still on node {id}", shard.id);
-        return Err(Refusal::exists(reason));
+        return Err(Refusal::exists(Code::NodeHasShard(ShardOnNode { shard: shard.id, node: id })));
     }
     let (name, machine_key) = (node.name.clone(), node.machine_key.clone());
     let removed =
@@ -126,13 +122,12 @@ pub(super) fn add_token(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     if token.hash.len() != HASH_BYTES || token.expires_ms <= stamp_ms {
-        return Err(Refusal::invalid("a token has a hash of 32 bytes and ends in the future"));
+        return Err(Refusal::invalid(Code::BadToken(())));
     }
     let (expired, live): (Vec<_>, Vec<_>) =
         directory.tokens.values().partition(|known| known.expires_ms <= stamp_ms);
     if live.len() >= TOKENS_MAX {
-        let reason = format!("{TOKENS_MAX} tokens are in force: use one, or wait until some end");
-        return Err(Refusal::exists(reason));
+        return Err(Refusal::exists(Code::TokensMax(TOKENS_MAX as u32)));
     }
     let old = expired.into_iter().cloned().map(Entity::Token);
     let mut records: Vec<_> =
@@ -150,7 +145,7 @@ pub(super) fn revoke_tokens(directory: &Directory) -> Plan {
 
 fn find_node(directory: &Directory, id: u32) -> Result<&NodeRecord, Refusal> {
     let node = directory.nodes.get(&NodeId(id));
-    node.ok_or_else(|| Refusal::not_found(format!("there is no node {id}")))
+    node.ok_or_else(|| Refusal::not_found(Code::NoNode(id)))
 }
 
 fn update(node: &NodeRecord, updated: NodeRecord) -> Plan {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use ranch_proto::directory::Directory;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{ClearLoss, GroupRecovery, Loss, Record, TenantRecord, record::Entity};
 
 use super::recovery::check_reconciled;
@@ -50,10 +51,7 @@ pub(super) fn clear(directory: &Directory, request: &ClearLoss) -> Result<Plan, 
     let Some(loss) = known.loss else { return Ok(Plan::unchanged(Entity::Tenant(known.clone()))) };
     check_reconciled(directory)?;
     if (known.generation, loss.recovered_ms) != (request.generation, request.recovered_ms) {
-        let id = &known.id;
-        return Err(Refusal::exists(format!(
-            "tenant {id} has had another loss meanwhile: see `ranch tenant show {id}`"
-        )));
+        return Err(Refusal::exists(Code::AnotherLoss(known.id.clone())));
     }
     Ok(Plan::single(put(Entity::Tenant(TenantRecord { loss: None, ..known.clone() }))))
 }

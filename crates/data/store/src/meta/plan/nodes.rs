@@ -8,13 +8,14 @@ use std::collections::HashSet;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{NodeId, ReplicaId};
+use ranch_proto::schema::meta_refusal::{Code, Node, Taken};
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, JoinToken, KeyRecord, NodeRecord, Role, ShardRecord,
     record::Entity,
 };
 use ranch_proto::versions::Feature;
 
-use super::cluster_version::formats;
+use super::cluster_version::{formats, gap};
 use super::{Plan, Refusal, leaving, put, shard_moves};
 
 const CLUSTER_ID_BYTES: usize = 16;
@@ -29,10 +30,10 @@ pub(super) fn bootstrap(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     if directory.cluster.is_some() {
-        return Err(Refusal::exists("this ranch is bootstrapped already"));
+        return Err(Refusal::exists(Code::Bootstrapped(())));
     }
     let cluster = bootstrap.cluster.take();
-    let cluster = cluster.ok_or_else(|| Refusal::invalid("a bootstrap without a cluster"))?;
+    let cluster = cluster.ok_or_else(|| Refusal::invalid(Code::NoCluster(())))?;
     check_cluster(&cluster)?;
     for node in &mut bootstrap.nodes {
         node.incarnation = node.incarnation.max(1);
@@ -53,19 +54,19 @@ pub(super) fn bootstrap(
 
 fn check_cluster(cluster: &ClusterRecord) -> Result<(), Refusal> {
     if cluster.cluster_id.len() != CLUSTER_ID_BYTES || cluster.key_salt.len() != SALT_BYTES {
-        return Err(Refusal::invalid("a cluster id must have 16 bytes and a key salt 32"));
+        return Err(Refusal::invalid(Code::BadCluster(())));
     }
     Ok(())
 }
 
 fn check_nodes(nodes: &[NodeRecord]) -> Result<(), Refusal> {
     if nodes.is_empty() {
-        return Err(Refusal::invalid("a ranch needs at least one node"));
+        return Err(Refusal::invalid(Code::NoNodes(())));
     }
     for (at, node) in nodes.iter().enumerate() {
         check_node(node, nodes[..at].iter())?;
         if nodes[..at].iter().any(|other| other.id == node.id) {
-            return Err(Refusal::invalid(format!("two nodes have the id {}", node.id)));
+            return Err(Refusal::invalid(Code::DuplicateNodeId(node.id)));
         }
     }
     Ok(())
@@ -77,22 +78,22 @@ fn check_node<'a>(
     mut others: impl Iterator<Item = &'a NodeRecord>,
 ) -> Result<(), Refusal> {
     if node.id == 0 || node.name.is_empty() || node.addr.is_empty() {
-        return Err(Refusal::invalid("a node needs an id above 0, a name and an address"));
+        return Err(Refusal::invalid(Code::IncompleteNode(())));
     }
     let same = |other: &&NodeRecord| other.name == node.name || other.addr == node.addr;
     let Some(other) = others.find(same) else { return Ok(()) };
-    let (what, value) =
-        if other.name == node.name { ("name", &node.name) } else { ("address", &node.addr) };
-    let (id, taken_by) = (node.id, other.id);
-    Err(Refusal::invalid(format!(
-        "node {id} cannot have the {what} {value}: node {taken_by} has it; give it another one, or \
-         remove node {taken_by} first if this machine is to take its place"
-    )))
+    let taken = |value: &str| Taken { node: node.id, value: value.to_owned(), holder: other.id };
+    let code = if other.name == node.name {
+        Code::NameTaken(taken(&node.name))
+    } else {
+        Code::AddressTaken(taken(&node.addr))
+    };
+    Err(Refusal::invalid(code))
 }
 
 fn check_shards(shards: &[ShardRecord], nodes: &[NodeRecord]) -> Result<(), Refusal> {
     if shards.is_empty() {
-        return Err(Refusal::invalid("a ranch needs at least one shard"));
+        return Err(Refusal::invalid(Code::NoShards(())));
     }
     let replicas: HashSet<u64> =
         nodes.iter().map(|node| ReplicaId::new(NodeId(node.id), node.incarnation).0).collect();
@@ -100,14 +101,12 @@ fn check_shards(shards: &[ShardRecord], nodes: &[NodeRecord]) -> Result<(), Refu
     for shard in shards {
         let id = shard.id;
         if id == 0 || !ids.insert(id) {
-            return Err(Refusal::invalid(format!("shard ids are unique and above 0, not {id}")));
+            return Err(Refusal::invalid(Code::BadShardId(id)));
         }
         let mut seen = HashSet::new();
         let is_valid = |replica: &u64| replicas.contains(replica) && seen.insert(*replica);
         if shard.replicas.is_empty() || !shard.replicas.iter().all(is_valid) {
-            return Err(Refusal::invalid(format!(
-                "shard {id} needs replicas on different nodes of this ranch"
-            )));
+            return Err(Refusal::invalid(Code::BadShardReplicas(id)));
         }
     }
     Ok(())
@@ -120,16 +119,16 @@ fn check_admin_keys(keys: &[KeyRecord]) -> Result<(), Refusal> {
     if keys.iter().all(is_admin_key) {
         return Ok(());
     }
-    Err(Refusal::invalid("the keys of a bootstrap are admin keys with hashes of 32 bytes"))
+    Err(Refusal::invalid(Code::BadAdminKeys(())))
 }
 
 /// Adds a node, or updates its record when it starts. The nonce of its data directory distinguishes
 /// a restart from a return without data. The latter begins a new incarnation: the votes and entries
 /// of the old replicas are lost, so those replicas must never vote again.
 pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Result<Plan, Refusal> {
-    let mut requested = join.node.ok_or_else(|| Refusal::invalid("a join without a node"))?;
+    let mut requested = join.node.ok_or_else(|| Refusal::invalid(Code::JoinWithoutNode(())))?;
     if requested.boot_nonce.len() != NONCE_BYTES {
-        return Err(Refusal::invalid("a node's nonce must have 16 bytes"));
+        return Err(Refusal::invalid(Code::BadNonce(())));
     }
     check_version(directory, &requested)?;
     if !directory.allows(Feature::MachineKeys) {
@@ -139,11 +138,8 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
     (requested.readmitted, requested.key_generation) = Default::default();
     let used = by_token(directory, &mut requested, &join.token, stamp_ms)?;
     if let Some(removed) = directory.removed_nodes.get(&NodeId(requested.id)) {
-        return Err(Refusal::exists(format!(
-            "node {} ({}) has left this ranch, and ids are not given twice: give the machine a new \
-             id and an empty data directory",
-            removed.id, removed.name
-        )));
+        let node = Node { id: removed.id, name: removed.name.clone(), addr: String::new() };
+        return Err(Refusal::exists(Code::NodeHasLeft(node)));
     }
     check_machine_key(directory, &requested)?;
     let known = directory.nodes.get(&NodeId(requested.id));
@@ -239,12 +235,7 @@ fn by_token(
     if !chosen {
         requested.id = next_id(directory)?;
     } else if let Some(known) = holder {
-        return Err(Refusal::exists(format!(
-            "the id {} is taken by node {} at {}: a token lets in new machines, with a \
-             certificate for an id no machine has had; a machine that has lost its data comes \
-             back by `ranch node` with a ranch.toml that lists it",
-            known.id, known.name, known.addr
-        )));
+        return Err(Refusal::exists(Code::TokenForTakenId(details(known))));
     }
     Ok(Some(used))
 }
@@ -252,10 +243,9 @@ fn by_token(
 /// A machine key belongs to one node forever.
 fn check_machine_key(directory: &Directory, requested: &NodeRecord) -> Result<(), Refusal> {
     match directory.owner_of_machine_key(&requested.machine_key) {
-        Some(owner) if owner.0 != requested.id => Err(Refusal::invalid(format!(
-            "this machine has the key of node {owner}: to join as a new node, first move its \
-             ranch.toml and its whole data directory away"
-        ))),
+        Some(owner) if owner.0 != requested.id => {
+            Err(Refusal::invalid(Code::MachineKeyOfNode(owner.0)))
+        }
         _ => Ok(()),
     }
 }
@@ -264,39 +254,31 @@ fn check_machine_key(directory: &Directory, requested: &NodeRecord) -> Result<()
 fn next_id(directory: &Directory) -> Result<u32, Refusal> {
     let ids = directory.nodes.keys().chain(directory.removed_nodes.keys());
     let highest = ids.map(|id| id.0).max().unwrap_or(0);
-    highest.checked_add(1).ok_or_else(|| {
-        Refusal::invalid("the highest id there is has been given: list the machine in ranch.toml")
-    })
+    highest.checked_add(1).ok_or_else(|| Refusal::invalid(Code::NoNodeIdLeft(())))
 }
 
 /// Refuses binaries that do not support the current cluster version.
 fn check_version(directory: &Directory, requested: &NodeRecord) -> Result<(), Refusal> {
-    let (ours, theirs) = (directory.version(), formats(requested));
-    if theirs.contains(ours) {
+    let version = directory.version();
+    if formats(requested).contains(version) {
         return Ok(());
     }
-    Err(Refusal::invalid(format!(
-        "this ranch is at cluster version {ours}, and version {} can do {theirs}: run the version \
-         the other machines run",
-        requested.version
-    )))
+    Err(Refusal::invalid(Code::BinaryLacksVersion(gap(requested, version))))
 }
 
 /// Counts a use of a token, if the token is valid.
 fn use_token(directory: &Directory, hash: &[u8], stamp_ms: u64) -> Result<JoinToken, Refusal> {
-    let refuse =
-        |why: &str| Refusal::not_found(format!("{why}: make a new one with `ranch node token`"));
     // Hashes are compared in constant time.
     let hash = KeyHash::from_slice(hash);
     let mut tokens = directory.tokens.values();
     let known = tokens.find(|known| hash.is_some() && KeyHash::from_slice(&known.hash) == hash);
-    let known = known.ok_or_else(|| refuse("the token is not one of this ranch"))?;
+    let known = known.ok_or_else(|| Refusal::not_found(Code::UnknownToken(())))?;
     if known.expires_ms <= stamp_ms {
-        return Err(refuse("the token has expired"));
+        return Err(Refusal::not_found(Code::ExpiredToken(())));
     }
     // Tokens from versions that did not count uses have no limit.
     if known.uses > 0 && known.used >= known.uses {
-        return Err(refuse("the token has let in as many machines as it may"));
+        return Err(Refusal::not_found(Code::UsedUpToken(())));
     }
     Ok(JoinToken { used: known.used + 1, ..known.clone() })
 }
@@ -307,10 +289,11 @@ fn check_absent(known: &NodeRecord, requested: &NodeRecord) -> Result<(), Refusa
     if known.name == requested.name || known.addr == requested.addr {
         return Ok(());
     }
-    Err(Refusal::exists(format!(
-        "the id {} is taken by node {} at {}: give the new machine an id of its own",
-        known.id, known.name, known.addr
-    )))
+    Err(Refusal::exists(Code::NodeIdTaken(details(known))))
+}
+
+fn details(node: &NodeRecord) -> Node {
+    Node { id: node.id, name: node.name.clone(), addr: node.addr.clone() }
 }
 
 /// Nodes that have the new name or address of `node` get its old name or address instead. So names

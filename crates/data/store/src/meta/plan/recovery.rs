@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{
     ClusterRecord, FoundTenant, GroupRecovery, Loss, NodeRecord, Reconcile, Reconciliation, Record,
     Recover, RemovedNode, ShardRecord, ShardRestart, TenantMove, TenantRecord, record::Entity,
@@ -25,7 +26,7 @@ pub(super) fn recover(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     if recover.epoch != directory.epoch {
-        return Err(Refusal::exists("the directory has changed since the recovery was planned"));
+        return Err(Refusal::exists(Code::RecoveryOutdated(())));
     }
     let cluster = directory.cluster.clone().unwrap_or_default();
     let version = cluster.version.max(recover.cluster_version());
@@ -81,14 +82,14 @@ fn recover_shard(
 ) -> Result<ShardRecord, Refusal> {
     let id = group.group;
     let known = directory.shards.get(&GroupId(id));
-    let known = known.ok_or_else(|| Refusal::not_found(format!("there is no shard {id}")))?;
+    let known = known.ok_or_else(|| Refusal::not_found(Code::NoShard(id)))?;
     let mut replicas = group.replicas;
     if let Some(node) = survivors.get_mut(&NodeId(group.new_replica_on)) {
         replicas.push(ReplicaId::new(NodeId(node.id), shard_moves::next_number(node)).0);
     }
     let survives = |replica: &u64| survivors.contains_key(&ReplicaId(*replica).node());
     if replicas.is_empty() || !replicas.iter().all(survives) {
-        return Err(Refusal::invalid(format!("shard {id} needs replicas on surviving nodes")));
+        return Err(Refusal::invalid(Code::ShardWithoutSurvivors(id)));
     }
     let goal = Vec::new();
     let shard = ShardRecord { replicas, goal, adding: 0, removing: 0, move_ms: 0, ..known.clone() };
@@ -100,7 +101,7 @@ fn recover_shard(
 
 /// Refuses to create or move a tenant while shards may have rows that the directory does not know.
 pub(super) fn check_reconciled(directory: &Directory) -> Result<(), Refusal> {
-    let refusal = || Refusal::exists("the cluster is completing a recovery; try again");
+    let refusal = || Refusal::exists(Code::Reconciling(()));
     directory.reconciliation().map_or(Ok(()), |_| Err(refusal()))
 }
 
@@ -110,7 +111,7 @@ pub(super) fn reconcile(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     if request.planned_for.as_ref() != directory.reconciliation() {
-        return Err(Refusal::exists("the reconciliation has ended or has begun again"));
+        return Err(Refusal::exists(Code::ReconciliationOutdated(())));
     }
     if request.tenants.is_empty() && request.emptied.is_empty() && request.incomplete.is_empty() {
         return Ok(Plan { records: finish(directory), answer: None });

@@ -11,6 +11,7 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::child_key::revoke_forgotten;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::meta_refusal::{Code, TenantKey};
 use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RemoveKey, RestoreTenant,
     RestoredFrom, Revocation, TenantRecord, record::Entity,
@@ -37,12 +38,12 @@ pub(super) fn begin(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     let (Some(tenant), Some(cluster)) = (request.tenant.take(), &directory.cluster) else {
-        return Err(Refusal::invalid("a command without a tenant"));
+        return Err(Refusal::invalid(Code::CommandWithoutTenant(())));
     };
     check_tenant(&tenant)?;
     let from = tenant.restored.clone().unwrap_or_default();
     if from.backup.len() != DIGEST_BYTES {
-        return Err(Refusal::invalid("a restored tenant must say which backup it is from"));
+        return Err(Refusal::invalid(Code::RestoreWithoutBackup(())));
     }
     if let Some(known) = directory.tenants.get(&tenant.id) {
         check_same_backup(known, &from)?;
@@ -105,7 +106,7 @@ pub(super) fn finish(directory: &Directory, request: &FinishRestore) -> Result<P
     let known = find_usable(directory, &request.id)?;
     let Some(from) = known.restored.as_ref().filter(|_| known.generation == request.generation)
     else {
-        return Err(Refusal::invalid(format!("tenant {} is not being restored", known.id)));
+        return Err(Refusal::invalid(Code::TenantNotRestoring(known.id.clone())));
     };
     if from.complete {
         return Ok(Plan::unchanged(Entity::Tenant(known.clone())));
@@ -162,20 +163,19 @@ fn withdrawals(directory: &Directory, owner: &str, hashes: &[Bytes], stamp_ms: u
 }
 
 fn check_same_backup(known: &TenantRecord, from: &RestoredFrom) -> Result<(), Refusal> {
-    let id = &known.id;
     if known.purging {
-        return Err(Refusal::exists(format!("tenant {id} is being deleted for good")));
+        return Err(Refusal::exists(Code::TenantPurging(known.id.clone())));
     }
     if known.restored.as_ref().is_some_and(|known| known.backup == from.backup) {
         return Ok(());
     }
-    Err(Refusal::exists(format!("there is a tenant {id} already")))
+    Err(Refusal::exists(Code::TenantExists(known.id.clone())))
 }
 
 /// The cluster's record with these salts added; `None` if it already has all of them.
 fn with_salts(cluster: &ClusterRecord, salts: &[Bytes]) -> Result<Option<ClusterRecord>, Refusal> {
     if salts.iter().any(|salt| salt.len() != SALT_BYTES) {
-        return Err(Refusal::invalid("a salt of a backup's keys must have 32 bytes"));
+        return Err(Refusal::invalid(Code::BadSalt(())));
     }
     let mut more = cluster.clone();
     for salt in salts {
@@ -184,10 +184,7 @@ fn with_salts(cluster: &ClusterRecord, salts: &[Bytes]) -> Result<Option<Cluster
         }
     }
     if more.other_salts.len() > SALTS_MAX {
-        return Err(Refusal::exists(format!(
-            "with this backup the ranch would know keys of more than {SALTS_MAX} other ranches: \
-             restore it into another ranch"
-        )));
+        return Err(Refusal::exists(Code::SaltsMax(SALTS_MAX as u32)));
     }
     Ok((more != *cluster).then_some(more))
 }
@@ -205,8 +202,8 @@ fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Re
             continue;
         }
         if directory.has_key(&hash) || !hashes.insert(hash) {
-            let name = &key.key_id;
-            return Err(Refusal::exists(format!("the key {name} of {owner} is in use already")));
+            let key = TenantKey { tenant: owner.to_owned(), key_id: key.key_id.clone() };
+            return Err(Refusal::exists(Code::RestoredKeyTaken(key)));
         }
         let from_file = key.from_file && directory.allows(Feature::KeySuccessors);
         restored.push(KeyRecord { from_file, ..key.clone() });

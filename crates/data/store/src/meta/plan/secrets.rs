@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ranch_proto::directory::Directory;
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{Record, SecretSetting, SetSecret, record::Entity};
 use ranch_proto::secret_setting::{VALUE_BYTES_MAX, is_valid_name};
 use ranch_proto::versions::Feature;
@@ -14,19 +15,16 @@ const SETTINGS_MAX: usize = 64;
 pub(super) fn set(directory: &Directory, request: SetSecret) -> Result<Plan, Refusal> {
     let SetSecret { name, value, if_revision } = request;
     if !directory.allows(Feature::SecretSettings) {
-        return Err(Refusal::invalid("secret settings need cluster version 8"));
+        return Err(Refusal::invalid(Code::SecretsNeedVersion(())));
     }
     if !is_valid_name(&name) || value.len() > VALUE_BYTES_MAX {
-        return Err(Refusal::invalid(
-            "a secret setting needs a name of up to 64 characters from a-z, 0-9, '.', '-' and '_', \
-             and a value of up to 128 KiB",
-        ));
+        return Err(Refusal::invalid(Code::BadSecret(())));
     }
     let known = directory.secrets.get(&name);
     let (known_value, known_revision) =
         known.map_or((&[][..], 0), |it| (&it.value[..], it.revision));
     if if_revision.is_some_and(|revision| revision != known_revision) {
-        return Err(Refusal::exists(format!("the setting {name} has changed; read it again")));
+        return Err(Refusal::exists(Code::SecretChanged(name)));
     }
     let answer = |revision| {
         Entity::Secret(SecretSetting { name: name.clone(), value: Bytes::new(), revision })
@@ -38,7 +36,7 @@ pub(super) fn set(directory: &Directory, request: SetSecret) -> Result<Plan, Ref
         return Ok(Plan::single(Record { entity: Some(answer(0)), removed: true }));
     }
     if known.is_none() && directory.secrets.len() >= SETTINGS_MAX {
-        return Err(Refusal::invalid("a cluster has at most 64 secret settings; remove one"));
+        return Err(Refusal::invalid(Code::SecretsMax(SETTINGS_MAX as u32)));
     }
     let revision = directory.epoch + 1;
     let answer = Some(put(answer(revision)));

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
+use ranch_proto::schema::meta_refusal::{Code, ShardOnNode, ShardReplica};
 use ranch_proto::schema::{
     EndMove, NodeRecord, PlanShards, ShardRecord, StartMove, record::Entity,
 };
@@ -21,15 +22,13 @@ pub(super) fn plan_shards(directory: &Directory, plan: &PlanShards) -> Result<Pl
         let shard = find_shard(directory, goal.shard)?;
         let distinct: BTreeSet<u32> = goal.nodes.iter().copied().collect();
         if goal.nodes.is_empty() || distinct.len() != goal.nodes.len() {
-            let reason = format!("shard {} needs different nodes to be on", goal.shard);
-            return Err(Refusal::invalid(reason));
+            return Err(Refusal::invalid(Code::BadShardGoal(goal.shard)));
         }
         for id in &goal.nodes {
             let node = directory.nodes.get(&NodeId(*id));
             let stays = shard.replicas.iter().any(|replica| ReplicaId(*replica).node().0 == *id);
             if !node.is_some_and(|node| stays || !node.leaving) {
-                let reason = format!("node {id} is not there or leaving, so it takes no shard");
-                return Err(Refusal::exists(reason));
+                return Err(Refusal::exists(Code::GoalOnAbsentNode(*id)));
             }
         }
         let planned = finish_goal(ShardRecord { goal: goal.nodes.clone(), ..shard.clone() });
@@ -49,23 +48,24 @@ pub(super) fn start_move(
     let shard = find_shard(directory, request.shard)?;
     let id = shard.id;
     if !shard.initialized || shard.adding != 0 || shard.removing != 0 {
-        return Err(Refusal::exists(format!("shard {id} has yet to end what it is doing")));
+        return Err(Refusal::exists(Code::ShardBusy(id)));
     }
     if request.remove != 0 && !shard.replicas.contains(&request.remove) {
-        let replica = ReplicaId(request.remove);
-        return Err(Refusal::exists(format!("shard {id} has no replica {replica}")));
+        let replica = ShardReplica { shard: id, replica: request.remove };
+        return Err(Refusal::exists(Code::NoReplica(replica)));
     }
     if request.add == 0 && (request.remove == 0 || shard.replicas.len() == 1) {
-        return Err(Refusal::invalid(format!("shard {id} would be left without a replica")));
+        return Err(Refusal::invalid(Code::LastReplicaOfShard(id)));
     }
     let mut moved = ShardRecord { removing: request.remove, move_ms: stamp_ms, ..shard.clone() };
     let mut records = Vec::new();
     if request.add != 0 {
         let node = directory.nodes.get(&NodeId(request.add)).filter(|node| !node.leaving);
-        let missing = || Refusal::exists(format!("node {} takes no shard", request.add));
+        let missing = || Refusal::exists(Code::MoveToAbsentNode(request.add));
         let mut node = node.ok_or_else(missing)?.clone();
         if directory.replica_of(GroupId(id), NodeId(request.add)).is_some() {
-            return Err(Refusal::exists(format!("shard {id} is on node {} already", request.add)));
+            let place = ShardOnNode { shard: id, node: request.add };
+            return Err(Refusal::exists(Code::AlreadyOnNode(place)));
         }
         moved.adding = ReplicaId::new(NodeId(node.id), next_number(&mut node)).0;
         records.push(put(Entity::Node(node)));
@@ -120,5 +120,5 @@ fn finish_goal(mut shard: ShardRecord) -> ShardRecord {
 
 fn find_shard(directory: &Directory, shard: u32) -> Result<&ShardRecord, Refusal> {
     let found = directory.shards.get(&GroupId(shard));
-    found.ok_or_else(|| Refusal::not_found(format!("there is no shard {shard}")))
+    found.ok_or_else(|| Refusal::not_found(Code::NoShard(shard)))
 }

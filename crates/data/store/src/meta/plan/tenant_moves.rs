@@ -5,6 +5,7 @@
 
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
+use ranch_proto::schema::meta_refusal::{Code, NoTarget, TenantTarget};
 use ranch_proto::schema::{
     AdvanceTenantMove, MoveReason, MoveTenant, Record, TenantMove, TenantRecord,
     advance_tenant_move::Step, record::Entity, tenant_move::Phase,
@@ -22,13 +23,11 @@ pub(super) fn begin(
     let (id, to) = (&request.tenant, request.to);
     let tenant = find_usable(directory, id)?;
     if !directory.shards.contains_key(&GroupId(to)) {
-        let shards = directory.shards.len();
-        return Err(Refusal::not_found(format!("there is no shard {to}; choose 1 to {shards}")));
+        let shards = directory.shards.len() as u32;
+        return Err(Refusal::not_found(Code::NoTargetShard(NoTarget { shard: to, shards })));
     }
     if tenant.is_restoring() {
-        return Err(Refusal::exists(format!(
-            "tenant {id} is being restored from a backup; move it when the restore is complete"
-        )));
+        return Err(Refusal::exists(Code::MoveDuringRestore(id.clone())));
     }
     // The proposer may not know yet that an administrator has placed the tenant.
     let may_move = match request.reason() {
@@ -40,11 +39,7 @@ pub(super) fn begin(
         Some(known) if known.to == to && !known.cancelled => {
             Ok(Plan::unchanged(Entity::TenantMove(known.clone())))
         }
-        Some(known) => Err(Refusal::exists(format!(
-            "the move of tenant {id} to shard {} has not ended; wait for it, or cancel it with \
-             `ranch tenant move {id} --cancel`",
-            known.to
-        ))),
+        Some(known) => Err(Refusal::exists(Code::TenantMoving(target(known)))),
         None if tenant.shard == to || !may_move => Ok(Plan::default()),
         None => Ok(store(TenantMove {
             tenant: id.clone(),
@@ -63,11 +58,10 @@ pub(super) fn begin(
 pub(super) fn cancel(directory: &Directory, id: &str) -> Result<Plan, Refusal> {
     let tenant = find_usable(directory, id)?;
     let Some(known) = directory.tenant_moves.get(id) else {
-        return Err(Refusal::exists(format!("tenant {id} is not moving")));
+        return Err(Refusal::exists(Code::TenantNotMoving(id.to_owned())));
     };
     let Some(record) = cancelled(known) else {
-        let to = known.to;
-        return Err(Refusal::exists(format!("tenant {id} has already moved to shard {to}")));
+        return Err(Refusal::exists(Code::TenantHasMoved(target(known))));
     };
     let mut records = vec![record];
     if known.reason() != MoveReason::Manual {
@@ -106,7 +100,7 @@ pub(super) fn advance(
         (Step::Claim, Some((Phase::Waiting, known))) => {
             store(TenantMove { attempt: directory.epoch + 1, ..in_phase(Phase::Copying, known) })
         }
-        (Step::Claim, _) => return Err(Refusal::exists("the move is not waiting")),
+        (Step::Claim, _) => return Err(Refusal::exists(Code::MoveNotWaiting(()))),
         (Step::Switch, Some((Phase::Copying, known))) => {
             switch(directory, in_phase(Phase::Switched, known), stamp_ms)
         }
@@ -146,6 +140,10 @@ fn switch(directory: &Directory, switched: TenantMove, stamp_ms: u64) -> Plan {
     plan.records.extend(tenant.map(Entity::Tenant).map(put));
     plan.records.extend(cluster.map(Entity::Cluster).map(put));
     plan
+}
+
+fn target(known: &TenantMove) -> TenantTarget {
+    TenantTarget { id: known.tenant.clone(), shard: known.to }
 }
 
 fn store(record: TenantMove) -> Plan {

@@ -7,6 +7,7 @@ use ranch_placement::ShardRing;
 use ranch_proto::backup::purge_mark;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, is_tenant_id};
+use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, Record, Revocation, TenantPurged, TenantRecord,
@@ -24,10 +25,10 @@ pub(super) fn add(
     request: PutTenant,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    let tenant = request.tenant.ok_or_else(|| Refusal::invalid("a command without a tenant"))?;
+    let tenant = request.tenant.ok_or_else(|| Refusal::invalid(Code::CommandWithoutTenant(())))?;
     check_tenant(&tenant)?;
     if directory.tenants.contains_key(&tenant.id) {
-        return Err(Refusal::exists(format!("there is a tenant {} already", tenant.id)));
+        return Err(Refusal::exists(Code::TenantExists(tenant.id)));
     }
     let GroupId(shard) = choose_shard(directory, ring, &tenant.id, &request.dead_shards);
     // Every change has its own epoch, so no two tenants have the same generation.
@@ -72,7 +73,7 @@ pub(super) fn set(
     request: PutTenant,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    let tenant = request.tenant.ok_or_else(|| Refusal::invalid("a command without a tenant"))?;
+    let tenant = request.tenant.ok_or_else(|| Refusal::invalid(Code::CommandWithoutTenant(())))?;
     check_tenant(&tenant)?;
     let known = find_usable(directory, &tenant.id)?;
     let tenant = TenantRecord {
@@ -104,7 +105,7 @@ pub(super) fn patch(directory: &Directory, patch: &PatchTenant) -> Result<Plan, 
     let mut tenant = find_usable(directory, &patch.id)?.clone();
     let before = tenant.clone();
     if !patch.apply(&mut tenant) {
-        return Err(Refusal::invalid("a change of a field this version does not know"));
+        return Err(Refusal::invalid(Code::UnknownField(())));
     }
     tenant.unclaimed &= !tenant.enabled;
     if let Some(from) = tenant.restored.as_mut().filter(|from| !from.complete)
@@ -146,10 +147,10 @@ pub(super) fn purge(directory: &Directory, id: &str, stamp_ms: u64) -> Result<Pl
 pub(super) fn purged(directory: &Directory, purged: &TenantPurged) -> Result<Plan, Refusal> {
     let known = find_tenant(directory, &purged.id)?;
     if !known.purging || known.generation != purged.generation {
-        return Err(Refusal::invalid(format!("tenant {} is not being deleted", known.id)));
+        return Err(Refusal::invalid(Code::TenantNotPurging(known.id.clone())));
     }
     if directory.tenant_moves.contains_key(&known.id) {
-        return Err(Refusal::exists(format!("the move of tenant {} has not ended", known.id)));
+        return Err(Refusal::exists(Code::PurgedTenantMoving(known.id.clone())));
     }
     let mut records = key_removals(directory, &known.id);
     let answer = Record { entity: Some(Entity::Tenant(known.clone())), removed: true };
@@ -181,23 +182,17 @@ fn with_keys(tenant: TenantRecord, keys: Vec<Record>) -> Plan {
 /// Refuses to enable a tenant that is not completely restored.
 fn check_restored(tenant: &TenantRecord) -> Result<(), Refusal> {
     if tenant.enabled && tenant.is_restoring() {
-        let id = &tenant.id;
-        return Err(Refusal::exists(format!(
-            "tenant {id} is being restored from a backup: run `ranch restore` again to finish \
-             that, or purge the tenant"
-        )));
+        return Err(Refusal::exists(Code::TenantRestoring(tenant.id.clone())));
     }
     Ok(())
 }
 
 pub(super) fn check_tenant(tenant: &TenantRecord) -> Result<(), Refusal> {
     if !is_tenant_id(&tenant.id) {
-        return Err(Refusal::invalid(
-            "a tenant id has 1 to 63 characters of a-z, 0-9, _ and -, the first a letter or digit",
-        ));
+        return Err(Refusal::invalid(Code::BadTenantId(())));
     }
     if tenant.rate_per_s.is_some_and(|rate| !rate.is_finite() || rate < 0.0) {
-        return Err(Refusal::invalid("a rate must be a number of at least 0"));
+        return Err(Refusal::invalid(Code::BadRate(())));
     }
     Ok(())
 }
@@ -209,12 +204,12 @@ pub(super) fn find_usable<'a>(
 ) -> Result<&'a TenantRecord, Refusal> {
     let known = find_tenant(directory, id)?;
     if known.purging {
-        return Err(Refusal::exists(format!("tenant {id} is being deleted for good")));
+        return Err(Refusal::exists(Code::TenantPurging(id.to_owned())));
     }
     Ok(known)
 }
 
 fn find_tenant<'a>(directory: &'a Directory, id: &str) -> Result<&'a TenantRecord, Refusal> {
     let found = directory.tenants.get(id);
-    found.ok_or_else(|| Refusal::not_found(format!("there is no tenant {id}")))
+    found.ok_or_else(|| Refusal::not_found(Code::NoTenant(id.to_owned())))
 }
