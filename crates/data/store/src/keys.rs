@@ -489,11 +489,16 @@ pub fn set_kind(key: &mut [u8], kind: Kind) {
     }
 }
 
+/// The kind of the rows with a group's request ids.
+pub(crate) fn dedup_kind(group: GroupId) -> Kind {
+    if group == GroupId::META { Kind::MetaDedup } else { Kind::Dedup }
+}
+
 /// Key of the request ids of the log entry at `index`.
 #[must_use]
 pub fn dedup(group: GroupId, index: u64) -> Vec<u8> {
     built(|key| {
-        start(key, group, Kind::Dedup);
+        start(key, group, dedup_kind(group));
         key.extend_from_slice(&index.to_be_bytes());
     })
 }
@@ -580,13 +585,4 @@ pub fn meta_record(record_type: u8, id: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn meta_epoch() -> Vec<u8> {
     built(|key| start(key, GroupId::META, Kind::MetaEpoch))
-}
-
-/// Key of the request ids of the meta group's log entry at `index`.
-#[must_use]
-pub fn meta_dedup(index: u64) -> Vec<u8> {
-    built(|key| {
-        start(key, GroupId::META, Kind::MetaDedup);
-        key.extend_from_slice(&index.to_be_bytes());
-    })
 }

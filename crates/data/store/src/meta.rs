@@ -17,7 +17,6 @@ mod records;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dedup::MetaDedup;
 pub use feed::{FeedPosition, MetaFeed};
 use first_results::FirstResults;
 pub use in_memory::apply_to_directory;
@@ -34,6 +33,7 @@ use ranch_proto::versions::{Feature, SupportedVersions};
 
 use crate::compat;
 use crate::db::apply::machine::{ApplyResult, Machine, check_entry};
+use crate::db::apply::request_ids::RequestIds;
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
@@ -42,7 +42,7 @@ use crate::keys;
 /// Applies the entries of the meta group.
 pub(crate) struct MetaMachine {
     feed: Arc<MetaFeed>,
-    dedup: MetaDedup,
+    dedup: RequestIds<MetaResult>,
     first_results: FirstResults,
     ring: CachedRing,
 }
@@ -68,7 +68,7 @@ impl CachedRing {
 impl MetaMachine {
     /// Loads the directory from its rows, and fills the feed with it.
     pub(crate) fn open(store: &Arc<StateStore>, feed: &Arc<MetaFeed>) -> Result<Self, StateError> {
-        let dedup = MetaDedup::load(store)?;
+        let dedup = RequestIds::load(store, GroupId::META)?;
         let first_results = FirstResults::load(store)?;
         let directory = records::load(store)?;
         let (found, known) = (directory.version(), SupportedVersions::ours().opened());
@@ -163,7 +163,10 @@ impl Machine for MetaMachine {
         let commands = entry.commands.into_iter();
         let results = commands.map(|command| self.apply_command(command, stamp_ms, batch));
         let results = results.collect::<Result<_, _>>()?;
-        self.dedup.end_entry(index, batch);
+        self.dedup.store_entry(index, stamp_ms, batch);
+        while self.dedup.size().ops > dedup::IDS_MAX {
+            self.dedup.forget_oldest(batch);
+        }
         Ok(ApplyResult::Meta(results))
     }
 

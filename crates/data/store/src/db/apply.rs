@@ -7,4 +7,5 @@ pub(crate) mod component;
 pub(crate) mod large_command_permit;
 pub(crate) mod machine;
 pub(crate) mod progress;
+pub(crate) mod request_ids;
 pub(crate) mod run_blocking;

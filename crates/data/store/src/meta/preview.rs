@@ -8,12 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::directory::Directory;
-use ranch_proto::ids::RequestId;
+use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::{LogId, MetaEntry, MetaResult, MetaStatus, Suspension};
 
-use super::dedup::MetaDedup;
 use super::first_results::FirstResults;
 use super::{CachedRing, MetaFeed, plan};
+use crate::db::apply::request_ids::RequestIds;
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
@@ -21,7 +21,7 @@ use crate::error::StateError;
 /// The directory as it would be after the entries that were passed so far.
 pub struct MetaPreview {
     directory: Directory,
-    dedup: MetaDedup,
+    dedup: RequestIds<MetaResult>,
     first_results: FirstResults,
     ring: CachedRing,
 }
@@ -33,7 +33,8 @@ impl MetaPreview {
     /// When a row cannot be read.
     pub fn new(store: &Arc<StateStore>, feed: &MetaFeed) -> Result<Self, StateError> {
         let directory = feed.directory().read().clone();
-        let (dedup, first_results) = (MetaDedup::load(store)?, FirstResults::load(store)?);
+        let dedup = RequestIds::load(store, GroupId::META)?;
+        let first_results = FirstResults::load(store)?;
         Ok(Self { directory, dedup, first_results, ring: CachedRing::default() })
     }
 

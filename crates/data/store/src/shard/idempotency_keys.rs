@@ -19,6 +19,7 @@ use ranch_proto::versions::Feature;
 
 use crate::db::apply::component::Component;
 use crate::db::apply::machine::{BATCH_ALIGNMENT, SHORT_ALIGNMENT};
+use crate::db::apply::request_ids::Answer as _;
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::UsageRow;
 use crate::db::write::batch::ApplyBatch;

@@ -7,6 +7,8 @@
 
 use ranch_proto::schema::OpResult;
 
+use crate::db::apply::request_ids::{Answer, Size};
+
 /// The answer to one operation, without its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpOutcome {
@@ -22,6 +24,8 @@ pub(crate) enum Outcome {
     Many(Box<[OpOutcome]>),
 }
 
+/// Memory of a request id and the outcome of a single operation, in bytes.
+const COMMAND_BYTES: usize = 96;
 const OP_BYTES: usize = 13;
 const IS_FINAL: u8 = 0x80;
 
@@ -59,15 +63,20 @@ impl Outcome {
             Self::Many(many) => many,
         }
     }
+}
 
-    pub(super) fn heap_bytes(&self) -> usize {
-        match self {
+impl Answer for Outcome {
+    const HAS_STAMP: bool = true;
+
+    fn size(&self) -> Size {
+        let heap_bytes = match self {
             Self::One(_) => 0,
             Self::Many(many) => size_of_val(&**many),
-        }
+        };
+        Size { ops: self.ops().len(), bytes: COMMAND_BYTES + heap_bytes }
     }
 
-    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+    fn encode(&self, out: &mut Vec<u8>) {
         let ops = self.ops();
         // The cast is safe, because a command has at most 10,000 operations.
         out.extend_from_slice(&(ops.len() as u32).to_be_bytes());
@@ -78,8 +87,7 @@ impl Outcome {
         }
     }
 
-    /// Decodes an outcome from the start of `row`, and moves `row` past it.
-    pub(super) fn decode(row: &mut &[u8]) -> Option<Self> {
+    fn decode(row: &mut &[u8]) -> Option<Self> {
         let (count, rest) = row.split_first_chunk()?;
         let count = u32::from_be_bytes(*count) as usize;
         let (ops, rest) = rest.split_at_checked(count.checked_mul(OP_BYTES)?)?;

@@ -68,7 +68,7 @@ fn state_keys_are_these_bytes() {
         (keys::meta_epoch(), b"\0\0\0\0\x41"),
         (keys::clock(SHARD), b"\x01\x02\x03\x04\x38"),
         (keys::calls(SHARD, "will"), b"\x01\x02\x03\x04\x50will"),
-        (keys::meta_dedup(258), b"\0\0\0\0\x42\0\0\0\0\0\0\x01\x02"),
+        (keys::dedup(GroupId::META, 258), b"\0\0\0\0\x42\0\0\0\0\0\0\x01\x02"),
     ] {
         assert_eq!(key, expected);
     }
@@ -106,7 +106,7 @@ fn state_keys_are_read_back() {
     assert_eq!(keys::read_calls(&keys::calls(SHARD, "will")), Ok("will"));
     assert_eq!(keys::read_phext(&keys::phext(SHARD, "will", "ä")), Ok(("will", "ä")));
     assert_eq!(keys::read_index(&keys::dedup(SHARD, 9)), Ok(9));
-    assert_eq!(keys::read_index(&keys::meta_dedup(9)), Ok(9));
+    assert_eq!(keys::read_index(&keys::dedup(GroupId::META, 9)), Ok(9));
     let expiry = keys::idempotent_expiry(SHARD, MS, "will", &HASH);
     assert_eq!(keys::read_expiry(&expiry), Ok((MS, "will", HASH)));
     assert_eq!(keys::read_upload(&keys::upload(SHARD, "will", &HASH)), Ok(("will", HASH)));

@@ -6,6 +6,7 @@ use ranch_proto::ids::RequestId;
 use ranch_proto::schema::{BatchEnd, Command, LongOp, Op, OpResult, Span};
 
 use super::{Applying, JobHandler, MALFORMED};
+use crate::db::apply::request_ids::Answer as _;
 use crate::db::read::view::View;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;

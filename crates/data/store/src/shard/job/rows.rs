@@ -25,6 +25,7 @@ use ranch_proto::spans::Spans;
 use ranch_proto::stage::STAGE_PIECE_BYTES;
 
 use super::MALFORMED;
+use crate::db::apply::request_ids::Answer as _;
 use crate::db::read::view::View;
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
