@@ -12,6 +12,7 @@
 mod backup_reader;
 mod calls;
 mod cluster;
+mod compat;
 mod disaster_recovery;
 mod embeddings;
 mod error;

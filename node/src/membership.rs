@@ -12,7 +12,6 @@ pub(crate) mod join_server;
 pub(crate) mod joined_config;
 pub(crate) mod locator;
 pub(crate) mod member_list;
-pub(crate) mod old_cluster;
 pub(crate) mod record;
 mod relocation;
 pub(crate) mod removed_node;

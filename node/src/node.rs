@@ -15,12 +15,13 @@ use ranch_raft::group::Urgency;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::compat::old_cluster;
 use crate::error::NodeError;
 use crate::gossip::exchange;
 use crate::handles::Handles;
 use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
-use crate::membership::{enrol_listed, follow_addresses, host_names, old_cluster, removed_node};
+use crate::membership::{enrol_listed, follow_addresses, host_names, removed_node};
 use crate::options::{NodeOptions, mib};
 use crate::placement::addresses;
 use crate::replication::suspensions::AskPeers;

@@ -212,9 +212,6 @@ fn actor<'a>(
     hash: &[u8],
     now_ms: u64,
 ) -> Result<&'a KeyRecord, ChildKeyError> {
-    if !directory.allows(Feature::ChildKeys) {
-        return Err(ChildKeyError::Version);
-    }
     let is_usable = |key: &&KeyRecord| {
         let is_enabled = directory.tenants.get(&key.tenant).is_some_and(|tenant| tenant.enabled);
         is_enabled && key.grant.is_none() && key.role() != Role::Metrics
@@ -316,7 +313,7 @@ fn make_room(
     };
     let mut obsolete: Vec<_> = candidates.clone().filter(has_ended).collect();
     let mut marks = BTreeSet::new();
-    if obsolete.is_empty() && directory.allows(Feature::KeySuccessors) {
+    if obsolete.is_empty() {
         obsolete.extend(candidates.filter(|key| key.revoked).take(RECORDS_MAX / 2));
         // A key that a tenants file has dropped leaves no record.
         let tops = obsolete.iter().map(|&key| directory.ancestors(key).last().unwrap_or(key));

@@ -1,8 +1,13 @@
-//! Patterns and prefixes as versions before `Feature::LiteralPaths` read them. Log entries and
-//! scopes of that time keep this meaning, so it must never change.
+//! What only the keys, log entries and clusters of earlier releases need.
+//!
+//! Stored coordinates, patterns, prefixes and scopes keep the meaning that their version gave them,
+//! so this code must never change it. Tidy rejects checks for old features elsewhere.
 
+mod coordinate;
 mod pattern;
 mod prefix;
+mod rules;
+mod scope;
 
 pub(crate) use pattern::OldPattern;
 pub(crate) use prefix::OldPrefix;

@@ -13,7 +13,6 @@ use crate::phext::PhextName;
 use crate::schema::meta_refusal::Code;
 use crate::schema::scope_rule::Access;
 use crate::schema::{AccessToken, AddGrant, Grace, Grant, KeyRecord, RenewGrant, Role, ScopeRule};
-use crate::versions::Feature;
 
 const MINUTE_MS: u64 = 60_000;
 /// Time within which a client must redeem its code, in milliseconds.
@@ -45,7 +44,6 @@ const ACCESS_TOKENS_MAX: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", Code::from(*self))]
 pub enum GrantError {
-    Version,
     InvalidKey,
     TenantDisabled,
     ReadOnly,
@@ -63,7 +61,6 @@ pub enum GrantError {
 impl From<GrantError> for Code {
     fn from(error: GrantError) -> Self {
         match error {
-            GrantError::Version => Self::GrantNeedsVersion(()),
             GrantError::InvalidKey => Self::GrantInvalidKey(()),
             GrantError::TenantDisabled => Self::GrantTenantDisabled(()),
             GrantError::ReadOnly => Self::GrantReadOnly(()),
@@ -140,9 +137,6 @@ pub fn add(
     request: &AddGrant,
     now_ms: u64,
 ) -> Result<KeyRecord, GrantError> {
-    if !directory.allows(Feature::Grants) {
-        return Err(GrantError::Version);
-    }
     let parent = valid_key(directory, &request.parent, now_ms).ok_or(GrantError::InvalidKey)?;
     let has_scrolls =
         parent.is_scoped() || matches!(parent.role(), Role::ReadWrite | Role::ReadOnly);
@@ -174,7 +168,7 @@ pub fn add(
     // Like a child key, a grant writes under its own id.
     if request.may_write
         && directory.cluster.as_ref().is_some_and(|cluster| cluster.forbids_child_keys)
-        && directory.allows(Feature::KeySuccessors)
+        && directory.limits_grants_like_child_keys()
     {
         return Err(GrantError::TurnedOff);
     }
@@ -217,9 +211,7 @@ pub fn renew(
     let newest = AccessToken { hash, expires_ms: at_most(parent, now_ms + ACCESS_MS) };
     let access_tokens = std::iter::once(newest).chain(grant.access_tokens.iter().cloned());
     // A code works only once (RFC 6749, section 4.1.2).
-    let has_grace = !grant.access_tokens.is_empty()
-        && !request.seed.is_empty()
-        && directory.allows(Feature::RefreshGrace);
+    let has_grace = !grant.access_tokens.is_empty() && !request.seed.is_empty();
     let grace = has_grace.then(|| Grace {
         used_hash: grant.renewal_hash.clone(),
         seed: request.seed.clone(),

@@ -3,23 +3,16 @@
 //! A rule selects the scrolls that a list request with the same phext and pattern returns, with one
 //! exception. It never selects a scroll merely because an earlier version stored a matching path at
 //! its coordinate.
-//!
-//! A rule from before `Feature::LiteralPaths` must not gain access through that feature. It selects
-//! only what both meanings of its pattern select.
 
 use std::sync::Arc;
 
 use crate::coordinate::Coordinate;
-use crate::pattern::{self, FolderOverlap, KeyRange, Pattern, PatternError};
+use crate::pattern::{FolderOverlap, KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
 use crate::schema::{Change, FolderMove, KeyRecord, RangeOp, Role, ScopeRule};
 
 /// Maximum rules of a scope. They are parsed for every request.
 pub const RULES_MAX: usize = 64;
-/// Precedes the pattern of an [upgraded](ScopeRule::upgrade) rule. Earlier versions reject it.
-const UPGRADED_MARK: char = '\u{4}';
-/// A pattern that matches nothing, because the first arm of a coordinate has three components.
-const NO_COORDINATE: &str = "1.1.1.1;";
 
 /// A set of scrolls; cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -38,53 +31,15 @@ struct Rule {
 }
 
 impl ScopeRule {
-    /// Adapts a rule of a key to a cluster with `Feature::LiteralPaths`, for requests to shards.
-    pub fn upgrade(&mut self) {
-        if !self.pattern.is_empty() && !self.is_literal() {
-            self.pattern.insert(0, UPGRADED_MARK);
-        }
-    }
-
     /// Whether the rule allows writes, if its key's role does.
     pub(crate) fn allows_writes(&self) -> bool {
         matches!(Access::try_from(self.access), Ok(Access::Unspecified | Access::Write))
-    }
-
-    /// Whether the pattern needs `Feature::LiteralPaths`.
-    pub fn is_literal(&self) -> bool {
-        pattern::is_literal(&self.pattern)
-    }
-
-    /// Whether the rule is older than `Feature::LiteralPaths`, and a new rule with the same text
-    /// may select other scrolls or be rejected.
-    pub fn changes_meaning(&self) -> bool {
-        if self.is_literal() || self.pattern == "*" {
-            return false;
-        }
-        if self.pattern.is_empty() {
-            return self.phext.is_empty();
-        }
-        // A starting router asks this about all keys, so the pattern is not parsed.
-        let text = &self.pattern;
-        let first = text.trim_start_matches('/').split('/').next().unwrap_or_default();
-        let is_name = first.contains(char::is_alphabetic) && !first.contains(['.', '*']);
-        let is_folder =
-            text.ends_with('/') && !text.contains('*') && first.matches('.').count() != 2;
-        text.contains([';', '%']) || !(is_name || is_folder)
     }
 }
 
 impl Rule {
     fn new(rule: &ScopeRule) -> Result<Self, PatternError> {
-        let (pattern, old) = match rule.pattern.strip_prefix(UPGRADED_MARK) {
-            Some(text) => {
-                let old = Pattern::from_wire(text)?;
-                // A text that is no longer valid selects nothing.
-                let nothing = || Pattern::parse(NO_COORDINATE);
-                (Pattern::parse(text).or_else(|_| nothing())?, Some(old))
-            }
-            None => (Pattern::from_wire(&rule.pattern)?, None),
-        };
+        let (pattern, old) = rule.patterns()?;
         Ok(Self { phext: rule.phext.clone(), pattern, old })
     }
 

@@ -6,20 +6,16 @@ use std::sync::Once;
 use ranch_proto::api_key::Secret;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{KeyRecord, Role, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{NodeId, hex};
 
 use crate::cluster::Cluster;
+use crate::compat;
 
 /// The command that adds the key, or records that this node has it. `None` if nothing is missing.
 pub(super) fn next_command(cluster: &Cluster, is_leader: bool, key: &Secret) -> Option<Action> {
     let directory = cluster.directory();
-    // The operator of an old cluster may need a key to remove a lost node. But such a cluster
-    // cannot revoke the key of a node that it removes, so only the leader adds its key.
-    if !is_leader && !directory.allows(Feature::Revocations) {
-        return None;
-    }
-    missing_record(&directory, cluster.node, key).map(Action::AddKey)
+    let record = missing_record(&directory, cluster.node, key)?;
+    compat::admin_key(&directory, is_leader, record).map(Action::AddKey)
 }
 
 fn missing_record(directory: &Directory, node: NodeId, key: &Secret) -> Option<KeyRecord> {
@@ -38,9 +34,8 @@ fn missing_record(directory: &Directory, node: NodeId, key: &Secret) -> Option<K
             return None;
         }
     }
-    let nodes = if directory.allows(Feature::Revocations) { vec![node.0] } else { Vec::new() };
     let record = admin_key_record(hash.0.to_vec().into(), hex::encode(&hash.0[..4]));
-    Some(KeyRecord { label: format!("from {name}"), nodes, ..record })
+    Some(KeyRecord { label: format!("from {name}"), nodes: vec![node.0], ..record })
 }
 
 pub(crate) fn admin_key_record(hash: bytes::Bytes, key_id: String) -> KeyRecord {

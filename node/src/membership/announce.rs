@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ranch_config::NodeConfig;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{JoinNode, MetaStatus, NodeRecord, meta_command::Action};
-use ranch_proto::versions::{Feature, SERVED_MIN, SupportedVersions};
+use ranch_proto::versions::{SERVED_MIN, SupportedVersions};
 use ranch_proto::{NodeId, ShardError};
 
 use crate::cluster::Cluster;
@@ -164,7 +164,7 @@ fn next_update(
         (name, addr, zone, version, node.format_min, node.format_max)
     };
     // An old cluster drops these fields, so the node would announce them again and again.
-    let has_new_key = directory.allows(Feature::MachineKeys)
+    let has_new_key = directory.has_machine_keys()
         && (known.machine_key != record.machine_key || known.router_url != record.router_url);
     let is_changed = has_new_key || announced(known) != announced(&record);
     Update { record: is_changed.then_some(record), waiting_for }

@@ -26,6 +26,7 @@ use tonic::Status;
 
 use crate::calls::now_ms;
 use crate::cluster::Cluster;
+use crate::compat;
 use crate::membership::shared_settings;
 use crate::options::NodeOptions;
 use crate::replicas::proposals::{MetaProposer, PROPOSE_TIMEOUT, meta_command};
@@ -192,7 +193,7 @@ impl JoinServer {
             .check_peer(theirs, &node.version)
             .map_err(|error| error.to_string())?;
         let directory = self.cluster.directory();
-        check_version(&directory)?;
+        compat::check_admission(&directory)?;
         let hash = directory.hash_key(&request.token);
         let (Some(cluster), Some(hash)) = (&directory.cluster, hash) else {
             return Err("the ranch is not ready yet: try again when `ranch status` shows it".into());
@@ -302,13 +303,4 @@ fn check_enrolment(directory: &Directory, node: &NodeRecord, token: &str) -> Res
         }
         None => Ok(()),
     }
-}
-
-/// Refuses to admit a machine by token to an old cluster. Version 1 would ignore the token, and
-/// admit any machine with a certificate.
-pub(crate) fn check_version(directory: &Directory) -> Result<(), String> {
-    if directory.awaits_upgrade() {
-        return Err("the ranch is being upgraded: `ranch status` shows what it waits for".into());
-    }
-    Ok(())
 }

@@ -4,12 +4,11 @@
 //! The node keeps the addresses of the other nodes in it up to date, so that it still finds the
 //! ranch after all the original nodes have been replaced.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_config::{Config, NodeConfig};
+use ranch_config::NodeConfig;
 use ranch_platform::host;
 use ranch_proto::schema::{NodeRecord, RanchSettings};
 use tokio::time::Interval;
@@ -74,14 +73,6 @@ impl JoinedConfig {
         ]);
         HEAD.to_owned() + &render(&all)
     }
-}
-
-/// The settings that a node reports. Releases up to 0.5.0 wrote the number of shards into
-/// `joined.toml`, where it is not the operator's choice.
-pub(crate) fn reported_settings(config: &Config, data_dir: &Path) -> BTreeMap<String, String> {
-    let mut config = config.clone();
-    config.cluster.shards.take_if(|_| data_dir.join(JOINED_FILE).exists());
-    config.node_settings()
 }
 
 fn table<const N: usize>(pairs: [(&str, Value); N]) -> Table {
@@ -173,6 +164,8 @@ fn update(path: &Path, own_id: u32, peers: &[Value]) -> Result<(), NodeError> {
 
 #[cfg(test)]
 mod tests {
+    use ranch_config::Config;
+
     use super::*;
 
     fn peer(id: u32, port: u16) -> NodeRecord {

@@ -29,6 +29,7 @@ use super::status::StatusReporter;
 use crate::backup_reader::BackupReader;
 use crate::calls::CallCounters;
 use crate::cluster::Cluster;
+use crate::compat;
 use crate::disaster_recovery::fence::Fence;
 use crate::disaster_recovery::gate::RecoveryGate;
 use crate::disaster_recovery::set_aside::SetAside;
@@ -39,7 +40,7 @@ use crate::gossip::disk_admission::{DiskAdmission, frees_space, is_admitted_when
 use crate::gossip::exchange::Gossiper;
 use crate::gossip::shortages::Shortages;
 use crate::membership::routers::Routers;
-use crate::membership::{join_server, upgrade};
+use crate::membership::upgrade;
 use crate::placement::dead_shards;
 use crate::placement::tenant_moves::{self, MoveReports};
 use crate::replicas::groups::Groups;
@@ -507,7 +508,7 @@ impl RequestHandler {
         if let Some(meta_command::Action::Join(join)) = &command.action {
             if !join.token.is_empty() {
                 let directory = self.cluster.directory();
-                join_server::check_version(&directory).map_err(ShardError::invalid)?;
+                compat::check_admission(&directory).map_err(ShardError::invalid)?;
             }
             self.check_id_is_free(join)?;
         }

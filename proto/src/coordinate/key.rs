@@ -126,7 +126,7 @@ pub(crate) fn encode_number(number: u32, key: &mut Vec<u8>) {
 }
 
 /// Whether a valid key encodes a [`Coordinate::Path`].
-pub(super) fn is_of_path(key: &[u8]) -> bool {
+pub(crate) fn is_of_path(key: &[u8]) -> bool {
     key.first() == Some(&CLASS_NAMED) && key.last() == Some(&PATH_END)
 }
 

@@ -103,7 +103,7 @@ impl NamedCoordinate {
     }
 
     /// The three arms as text, even if they represent a path.
-    pub(super) fn in_arms(&self) -> String {
+    pub(crate) fn in_arms(&self) -> String {
         self.arms.each_ref().map(|arm| joined(arm, ".")).join("/")
     }
 }

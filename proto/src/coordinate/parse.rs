@@ -151,7 +151,7 @@ pub(super) fn nearest(malformed: &BoundedText) -> Option<[u32; 9]> {
 /// Parses a named coordinate or a path like versions before `Feature::ExactPaths`: pads short arms
 /// and drops leading zeros and whitespace. This must never change, because scrolls are stored at
 /// the resulting coordinates.
-pub(super) fn legacy(text: &str) -> Option<NamedCoordinate> {
+pub(crate) fn legacy(text: &str) -> Option<NamedCoordinate> {
     let text = unescape(text);
     if text.contains('.') { three_arms(&text) } else { legacy_path(&text) }
 }

@@ -37,7 +37,7 @@ impl PathCoordinate {
         Self { text: text.into(), needs_mark }
     }
 
-    pub(super) fn needs_mark(&self) -> bool {
+    pub(crate) fn needs_mark(&self) -> bool {
         self.needs_mark
     }
 

@@ -8,7 +8,6 @@ use ranch_proto::schema::{
     record::Entity, scope_rule::Access,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Directory, Pattern};
 
 const NOW_MS: u64 = 1_000_000_000;
@@ -107,7 +106,6 @@ fn a_child_key_exceeds_neither_its_parent_nor_its_request() {
         let parent = key(Role::ScopedReadWrite, vec![first, rule("p", "a/b/", Access::Read)]);
         let allowed = selected(&parent);
         let mut directory = directory(KeyRecord { manages_keys: Some(true), ..parent });
-        directory.cluster.as_mut().unwrap().version = Feature::ChildKeys.since();
         for (pattern, wanted, request) in &requests {
             let Ok(added) = child_key::add(&directory, request, NOW_MS) else {
                 assert!(*pattern != "*" && !(is_new && *pattern == own), "{own} {pattern}");
@@ -217,9 +215,8 @@ fn codes_tokens_and_idle_grants_expire() {
 }
 
 /// A grant whose refresh token `CODE + 1` was used at [`NOW_MS`], and its record.
-fn refreshed(version: u32) -> (Directory, KeyRecord) {
+fn refreshed() -> (Directory, KeyRecord) {
     let mut directory = with_code(None);
-    put(&mut directory, Entity::Cluster(ClusterRecord { version, ..Default::default() }));
     renew(&mut directory, CODE, NOW_MS).unwrap();
     let key = renew(&mut directory, CODE + 1, NOW_MS).unwrap();
     (directory, key)
@@ -227,8 +224,8 @@ fn refreshed(version: u32) -> (Directory, KeyRecord) {
 
 #[test]
 fn refreshes_change_nothing_during_the_grace_period_and_do_not_extend_it() {
-    let (version, end_ms) = (Feature::RefreshGrace.since(), NOW_MS + grant::GRACE_MS);
-    let (mut directory, key) = refreshed(version);
+    let end_ms = NOW_MS + grant::GRACE_MS;
+    let (mut directory, key) = refreshed();
     for now_ms in (NOW_MS..end_ms).step_by(1_000).chain([end_ms - 1]) {
         for presented in [CODE + 1, CODE + 2] {
             assert_eq!(renew(&mut directory, presented, now_ms).as_ref(), Ok(&key));
@@ -236,20 +233,18 @@ fn refreshes_change_nothing_during_the_grace_period_and_do_not_extend_it() {
     }
     assert!(renew(&mut directory, CODE + 1, end_ms).unwrap().revoked);
 
-    let (mut directory, _) = refreshed(version);
+    let (mut directory, _) = refreshed();
     renew(&mut directory, CODE + 2, end_ms).unwrap();
     assert!(is_accepted(&directory, CODE + 3, end_ms));
     assert!(renew(&mut directory, CODE + 1, end_ms).unwrap().revoked, "an older token");
-    assert!(renew(&mut refreshed(version).0, CODE, NOW_MS).unwrap().revoked, "the code");
+    assert!(renew(&mut refreshed().0, CODE, NOW_MS).unwrap().revoked, "the code");
 }
 
 #[test]
-fn older_nodes_and_routers_have_no_grace_period() {
-    let version = Feature::RefreshGrace.since();
-    assert!(renew(&mut refreshed(version - 1).0, CODE + 1, NOW_MS).unwrap().revoked);
+fn a_refresh_without_a_seed_has_no_grace_period() {
     let (id, hash) = (ID.to_vec().into(), vec![CODE + 2; 32].into());
     let without_seed = RenewGrant { id, presented_hash: hash, ..RenewGrant::default() };
-    let key = grant::renew(&refreshed(version).0, &without_seed, NOW_MS).unwrap();
+    let key = grant::renew(&refreshed().0, &without_seed, NOW_MS).unwrap();
     assert_eq!(key.grant.unwrap().grace, None);
 }
 

@@ -21,6 +21,9 @@ impl Format {
     pub(crate) const FOR_CHECKS: Self =
         Self { changes: false, ..Self::of_version(Feature::Jobs.since()) };
 
+    /// For the idempotency keys of the meta group, which are stored like a shard's.
+    pub(crate) const FOR_META: Self = Self::of_version(Feature::AdminIdempotency.since());
+
     /// The format of an entry in a shard that has only had entries of this cluster version.
     pub(crate) const fn of_version(version: u32) -> Self {
         let changes = version >= Feature::Changes.since();

@@ -10,7 +10,7 @@ mod dedup;
 mod feed;
 mod first_results;
 mod in_memory;
-mod plan;
+pub(crate) mod plan;
 mod preview;
 mod records;
 
@@ -29,7 +29,7 @@ use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaRefusal, MetaResult, MetaStatus};
-use ranch_proto::versions::{Feature, SupportedVersions};
+use ranch_proto::versions::SupportedVersions;
 
 use crate::compat;
 use crate::db::apply::machine::{ApplyResult, Machine, check_entry};
@@ -119,17 +119,16 @@ impl MetaMachine {
             let ring = self.ring.get(&directory);
             plan::plan(&directory, ring, action, stamp_ms)
         };
-        match plan {
+        let result = match plan {
             Ok(plan) => {
                 if is_recovery {
                     self.feed.skip_epochs();
                 }
                 self.execute(plan, batch)
             }
-            Err(refusal) => {
-                compat::meta::as_stored(&self.feed.directory().read(), refused(refusal))
-            }
-        }
+            Err(refusal) => refused(refusal),
+        };
+        compat::meta::as_stored(&self.feed.directory().read(), result)
     }
 
     fn execute(&self, plan: Plan, batch: &mut ApplyBatch) -> MetaResult {
@@ -156,8 +155,7 @@ impl Machine for MetaMachine {
             .map_err(|source| StateError::MalformedEntry { index, source })?;
         check_entry(index, entry.version)?;
         let stamp_ms = entry.stamp_ms;
-        // A router sends an idempotency key only after it has seen this version.
-        if self.feed.directory().read().allows(Feature::AdminIdempotency) {
+        if self.feed.directory().read().has_admin_idempotency() {
             self.first_results.begin_entry(index, stamp_ms, batch)?;
         }
         let commands = entry.commands.into_iter();

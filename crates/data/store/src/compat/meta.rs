@@ -1,13 +1,133 @@
 //! The meta group at earlier cluster versions.
+//!
+//! Today's plans apply their entries too. A command first loses what its version did not know, and
+//! the plan is then corrected where that version decided otherwise.
 
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::MetaResult;
+use ranch_proto::schema::meta_command::Action;
+use ranch_proto::schema::meta_refusal::Code;
+use ranch_proto::schema::{KeyRecord, MetaResult, Record, RemoveKey, record::Entity};
 use ranch_proto::versions::Feature;
 
-/// A refusal as replicas store it. Before `Feature::RefusalCodes`, that is its words alone.
-pub(crate) fn as_stored(directory: &Directory, refused: MetaResult) -> MetaResult {
-    if directory.allows(Feature::RefusalCodes) {
-        return refused;
+use crate::meta::plan::{Plan, Refusal, child_keys, grants, keys};
+
+/// Plans a command as its cluster version did. `today` plans it by today's rules.
+pub(crate) fn plan(
+    directory: &Directory,
+    action: Action,
+    stamp_ms: u64,
+    today: impl FnOnce(Action) -> Result<Plan, Refusal>,
+) -> Result<Plan, Refusal> {
+    let lacks = |feature| !directory.allows(feature);
+    let action = as_understood(action, lacks).map_err(Refusal::invalid)?;
+    match &action {
+        Action::RemoveKey(remove) if lacks(Feature::KeySuccessors) => {
+            remove_key(directory, remove, stamp_ms)
+        }
+        Action::AddChildKey(_) if lacks(Feature::KeySuccessors) => {
+            correct_child_key(directory, today(action)?, stamp_ms)
+        }
+        // Revoked keys were deleted with their tenant.
+        Action::TenantPurged(purged) if lacks(Feature::Revocations) => {
+            let revoked = directory.all_keys_of(&purged.id).filter(|key| key.revoked);
+            let removal =
+                |key: &KeyRecord| Record { entity: Some(Entity::Key(key.clone())), removed: true };
+            let removals: Vec<_> = revoked.map(removal).collect();
+            today(action).map(|plan| Plan { records: [removals, plan.records].concat(), ..plan })
+        }
+        // A recovery marked no tenants.
+        Action::Recover(recover) if recover.cluster_version() < Feature::LossMarks.since() => {
+            let mut plan = today(action)?;
+            plan.records.retain(|record| !matches!(record.entity, Some(Entity::Tenant(_))));
+            Ok(plan)
+        }
+        _ => today(action),
     }
-    MetaResult { refusal: None, ..refused.explained() }
+}
+
+/// Refuses a command that its cluster version did not have, and drops the fields that it lacked.
+fn as_understood(mut action: Action, lacks: impl Fn(Feature) -> bool) -> Result<Action, Code> {
+    match &mut action {
+        Action::AddGrant(_) if lacks(Feature::Grants) => return Err(Code::GrantNeedsVersion(())),
+        Action::SetSecret(_) if lacks(Feature::SecretSettings) => {
+            return Err(Code::SecretsNeedVersion(()));
+        }
+        Action::AddChildKey(_) | Action::RevokeDescendant(_) if lacks(Feature::ChildKeys) => {
+            return Err(Code::ChildNeedsVersion(()));
+        }
+        Action::ReplaceKey(_) | Action::MarkFileKey(_) if lacks(Feature::KeySuccessors) => {
+            return Err(Code::NoAction(()));
+        }
+        Action::RenewGrant(renewal) if lacks(Feature::RefreshGrace) => renewal.seed.clear(),
+        Action::Join(join) if lacks(Feature::MachineKeys) => {
+            if let Some(node) = &mut join.node {
+                (node.machine_key, node.router_url) = Default::default();
+                if node.id != 0 && lacks(Feature::JoinTokens) {
+                    join.token.clear();
+                }
+            }
+        }
+        Action::RestoreTenant(restore) if lacks(Feature::KeySuccessors) => {
+            if lacks(Feature::ChildKeys) {
+                restore.child_keys.clear();
+                restore.keys.iter_mut().for_each(|key| key.manages_keys = None);
+            }
+            for key in restore.keys.iter_mut().chain(&mut restore.child_keys) {
+                key.from_file = false;
+            }
+        }
+        _ => {}
+    }
+    Ok(action)
+}
+
+/// Before `Feature::KeySuccessors`, a revocation deletes the records of the key's own grants.
+fn remove_key(directory: &Directory, remove: &RemoveKey, stamp_ms: u64) -> Result<Plan, Refusal> {
+    let key = keys::find_key(directory, &remove.tenant, &remove.key_id)?;
+    if key.grant.is_some() {
+        return Ok(Plan::single(grants::removal(key)));
+    }
+    let mut plan = if directory.allows(Feature::Revocations) {
+        keys::revoke(directory, key, remove, stamp_ms)?
+    } else {
+        let removed = remove.forget || remove.tenant.is_empty();
+        Plan::single(Record { removed, ..child_keys::revocation(key) })
+    };
+    let is_granted = |other: &KeyRecord| other.is_granted_by(&key.hash);
+    plan.records.extend(grants::removals(directory, &key.tenant, is_granted));
+    let others = directory.descendants(key).filter(|other| !other.revoked && !is_granted(other));
+    plan.records.extend(others.map(child_keys::revocation));
+    Ok(plan)
+}
+
+/// Before `Feature::KeySuccessors`, no mark can replace revoked keys. Before
+/// `Feature::LateKeyPruning`, each new child key revokes the expired ones.
+fn correct_child_key(
+    directory: &Directory,
+    mut plan: Plan,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
+    if plan.records.iter().any(|record| matches!(record.entity, Some(Entity::WithdrawnKey(_)))) {
+        return Err(Refusal::invalid(Code::ChildTooManyRevoked(())));
+    }
+    if let Some(Record { entity: Some(Entity::Grant(key)), .. }) = &plan.answer
+        && !directory.allows(Feature::LateKeyPruning)
+    {
+        let expired = child_keys::expired(directory, &key.tenant, stamp_ms);
+        let missing: Vec<_> = expired.filter(|record| !plan.records.contains(record)).collect();
+        // The deletions of obsolete keys must follow.
+        plan.records.splice(1..1, missing);
+    }
+    Ok(plan)
+}
+
+/// A result as replicas store it. Before `Feature::RefusalCodes`, a refusal is its words alone.
+pub(crate) fn as_stored(directory: &Directory, mut result: MetaResult) -> MetaResult {
+    if !directory.allows(Feature::KeySuccessors) {
+        result.descendants.clear();
+    }
+    if !directory.allows(Feature::RefusalCodes) {
+        result = MetaResult { refusal: None, ..result.explained() };
+    }
+    result
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use prost::Message as _;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{MetaIdempotency, MetaResult, MetaStatus};
-use ranch_proto::versions::Feature;
 
 use crate::db::apply::component::Component as _;
 use crate::db::store::StateStore;
@@ -20,7 +19,6 @@ use crate::shard::outcome::Outcome;
 
 /// Takes the place of the tenant in the keys of rows. No tenant has this id.
 const OWNER: &str = "/admin";
-const FORMAT: Format = Format::of_version(Feature::AdminIdempotency.since());
 
 pub(super) struct FirstResults {
     keys: IdempotencyKeys,
@@ -42,8 +40,8 @@ impl FirstResults {
         stamp_ms: u64,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        self.age_ms = self.clock.advance(stamp_ms, FORMAT).age_ms;
-        self.keys.begin_entry(index, FORMAT, self.age_ms, batch)
+        self.age_ms = self.clock.advance(stamp_ms, Format::FOR_META).age_ms;
+        self.keys.begin_entry(index, Format::FOR_META, self.age_ms, batch)
     }
 
     /// The result of a command that must not run, because its key is known or malformed, or because

@@ -62,6 +62,22 @@ fn grants_need_their_cluster_version() {
 }
 
 #[test]
+fn a_refresh_has_a_grace_period_from_its_cluster_version_on() {
+    let since = Feature::RefreshGrace.since();
+    for version in [since - 1, since] {
+        let mut meta = cluster(version);
+        meta.accepted(grant(10, FIRST));
+        meta.accepted(redeem(10));
+        let Action::RenewGrant(redeemed) = redeem(10) else { unreachable!() };
+        let presented_hash = redeemed.refresh_hash.clone();
+        let refresh = RenewGrant { presented_hash, refresh_hash: vec![1; 32].into(), ..redeemed };
+        meta.accepted(Action::RenewGrant(refresh.clone()));
+        let repeated = meta.run(Action::RenewGrant(refresh)).record.unwrap().entity;
+        assert!(matches!(repeated, Some(Entity::Grant(key)) if key.revoked == (version < since)));
+    }
+}
+
+#[test]
 fn a_grant_does_not_return_with_its_key() {
     let mut meta = cluster(FORMATS.max);
     for (id, parent) in [(10, FIRST), (11, FIRST), (12, SECOND)] {

@@ -26,7 +26,7 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     let changes: ClusterChanges = input::json(body)?;
     check_ranges(changes)?;
     // This route is available while an old cluster waits for its upgrade.
-    if changes.child_keys.is_some() && !call.app.directory().read().allows(Feature::ChildKeys) {
+    if changes.child_keys.is_some() && !call.app.directory().read().has_child_keys() {
         return Err(ChildKeyError::Version.into());
     }
     let changes_healing = changes.replace_dead_after_s.or(changes.pause_healing_s).is_some();
@@ -62,7 +62,7 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
         balance_tenants: directory.cluster.as_ref().is_some_and(|it| it.balance_tenants),
         auto_shards: adds_shards(&directory, survey.statuses.values()),
         child_keys: directory.cluster.as_ref().is_some_and(|it| !it.forbids_child_keys)
-            && directory.allows(Feature::ChildKeys),
+            && directory.has_child_keys(),
         replace_dead_after_s: directory.cluster.as_ref().and_then(|it| it.replace_dead_after_s),
         healing_paused_s: paused_s(&directory, now_ms()),
         tenants_to_move: tenants_to_grow(&directory).len() as u64,

@@ -115,7 +115,7 @@ pub(super) fn change(
             let found = backup.repositories.iter_mut().find(|it| it.name == name);
             let due = found.filter(|it| it.is_due(&machine, stamp_ms));
             let due = due.ok_or_else(|| Refusal::exists(Code::NoBackupDue(())))?;
-            due.claim(machine, stamp_ms, directory.allows(Feature::BackupTurns));
+            due.claim(machine, stamp_ms, directory.has_backup_turns());
         }
         Some(Change::Forget(_)) => backup.repositories.retain(|it| it.name != name),
         Some(Change::Schedule(0)) | None => {

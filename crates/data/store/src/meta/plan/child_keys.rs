@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use ranch_proto::child_key::{self, Addition, ChildKeyError, DEPTH_MAX, KEYS_MAX};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{KeyRecord, Record, Revocation, RevokeDescendant, record::Entity};
-use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, grants, put};
 
@@ -18,22 +17,29 @@ pub(super) fn add(
 ) -> Result<Plan, Refusal> {
     let Addition { key, obsolete, marks } =
         child_key::add(directory, request, stamp_ms).map_err(refusal)?;
+    let mut plan = Plan::single(put(key.clone().into_entity()));
     // This limits the number of child keys that keep a scope. It is final, and a single server's
     // clock may be wrong, so it waits until the limit is reached.
-    let children = || directory.keys_of(&key.tenant).filter(|it| it.parent.is_some());
-    let is_due = children().count() >= KEYS_MAX || !directory.allows(Feature::LateKeyPruning);
-    let expired: Vec<_> =
-        children().filter(|it| is_due && !it.is_valid_at(stamp_ms)).map(revocation).collect();
-    let created_ms = key.created_ms;
-    let mut plan = Plan::single(put(key.into_entity()));
-    plan.records.extend(expired);
+    if directory.keys_of(&key.tenant).filter(|it| it.parent.is_some()).count() >= KEYS_MAX {
+        plan.records.extend(expired(directory, &key.tenant, stamp_ms));
+    }
     plan.records.extend(obsolete.into_iter().map(grants::removal));
     for id in marks {
         let earlier_ms = directory.withdrawn_keys.get(&id[..]).map_or(0, |mark| mark.revoked_ms);
-        let mark = Revocation { id, revoked_ms: created_ms.max(earlier_ms), ..<_>::default() };
+        let mark = Revocation { id, revoked_ms: key.created_ms.max(earlier_ms), ..<_>::default() };
         plan.records.push(put(Entity::WithdrawnKey(mark)));
     }
     Ok(plan)
+}
+
+/// The records that revoke a tenant's expired child keys.
+pub(crate) fn expired(
+    directory: &Directory,
+    tenant: &str,
+    stamp_ms: u64,
+) -> impl Iterator<Item = Record> {
+    let children = directory.keys_of(tenant).filter(|key| key.parent.is_some());
+    children.filter(move |key| !key.is_valid_at(stamp_ms)).map(revocation)
 }
 
 /// Revokes a child key or a grant, and its descendants. The records of grants stay, so that they
@@ -51,7 +57,7 @@ pub(super) fn revoke(
 
 /// A revoked child key loses its scope, so that all keys of a tenant fit into one restore command.
 /// Its role stays scoped, and so allows nothing.
-pub(super) fn revocation(key: &KeyRecord) -> Record {
+pub(crate) fn revocation(key: &KeyRecord) -> Record {
     let scope = if key.parent.is_some() { Vec::new() } else { key.scope.clone() };
     put(KeyRecord { revoked: true, scope, ..key.clone() }.into_entity())
 }

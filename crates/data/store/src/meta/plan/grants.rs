@@ -32,12 +32,12 @@ pub(super) fn renew(
 
 /// The record that deletes a grant or an obsolete child key. A grant leaves no record of its
 /// revocation, because no backup or file contains it.
-pub(super) fn removal(key: &KeyRecord) -> Record {
+pub(crate) fn removal(key: &KeyRecord) -> Record {
     Record { entity: Some(Entity::Grant(key.clone())), removed: true }
 }
 
 /// The records that delete some grants of a tenant.
-pub(super) fn removals(
+pub(crate) fn removals(
     directory: &Directory,
     tenant: &str,
     is_selected: impl Fn(&KeyRecord) -> bool,

@@ -75,7 +75,6 @@ pub(super) fn revoke_of_machines(directory: &Directory, nodes: &[u32]) -> Vec<Re
 
 /// Records that a tenants file lists a key.
 pub(super) fn mark_from_file(directory: &Directory, hash: &[u8]) -> Result<Plan, Refusal> {
-    check_version(directory)?;
     let key = KeyHash::from_slice(hash).and_then(|hash| directory.key_by_hash(&hash));
     let key = key.ok_or_else(|| Refusal::not_found(Code::NoKeyWithHash(())))?;
     let records = vec![put(KeyRecord { from_file: true, ..key.clone() }.into_entity())];
@@ -88,7 +87,6 @@ pub(super) fn replace_key(
     request: &ReplaceKey,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    check_version(directory)?;
     let ReplaceKey { tenant, key_id, successor } = request;
     let key = find_key(directory, tenant, key_id)?;
     let heir = find_key(directory, tenant, successor).ok().filter(|heir| {
@@ -130,13 +128,11 @@ pub(super) fn replace_key(
     Ok(plan)
 }
 
-fn check_version(directory: &Directory) -> Result<(), Refusal> {
-    let refusal = || Refusal::invalid(Code::NoAction(()));
-    // Older nodes do not know these commands, and store this reason.
-    directory.allows(Feature::KeySuccessors).then_some(()).ok_or_else(refusal)
-}
-
-fn find_key<'a>(directory: &'a Directory, owner: &str, id: &str) -> Result<&'a KeyRecord, Refusal> {
+pub(crate) fn find_key<'a>(
+    directory: &'a Directory,
+    owner: &str,
+    id: &str,
+) -> Result<&'a KeyRecord, Refusal> {
     let found = directory.keys_of(owner).find(|key| key.key_id == id);
     found.ok_or_else(|| Refusal::not_found(Code::NoKey(id.to_owned())))
 }
@@ -153,17 +149,14 @@ pub(super) fn remove_key(
         return Ok(Plan::single(grants::removal(key)));
     }
     let mut plan = revoke(directory, key, remove, stamp_ms)?;
-    // An undo of the key's changes needs the records of its grants, which older versions delete.
-    let deletes_grants = !directory.allows(Feature::KeySuccessors);
-    let is_granted = |other: &KeyRecord| deletes_grants && other.is_granted_by(&key.hash);
-    plan.records.extend(grants::removals(directory, &key.tenant, is_granted));
-    let others = directory.descendants(key).filter(|other| !other.revoked && !is_granted(other));
+    // An undo of the key's changes needs the records of its grants.
+    let others = directory.descendants(key).filter(|other| !other.revoked);
     plan.records.extend(others.map(child_keys::revocation));
     Ok(plan)
 }
 
 /// The record of a revoked key stays, unless the command says to forget a tenant's key.
-fn revoke(
+pub(crate) fn revoke(
     directory: &Directory,
     key: &KeyRecord,
     remove: &RemoveKey,
@@ -171,10 +164,6 @@ fn revoke(
 ) -> Result<Plan, Refusal> {
     let mut record = child_keys::revocation(key);
     let is_admin = remove.tenant.is_empty();
-    if !directory.allows(Feature::Revocations) {
-        record.removed = remove.forget || is_admin;
-        return Ok(Plan::single(record));
-    }
     if is_admin && directory.is_last_admin_key(&key.key_id, stamp_ms) {
         return Err(Refusal::exists(Code::LastAdminKey(key.key_id.clone())));
     }

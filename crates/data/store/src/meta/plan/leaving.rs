@@ -31,7 +31,7 @@ pub(super) fn remove(directory: &Directory, id: u32) -> Result<Plan, Refusal> {
     }
     let stay = directory.nodes.values().filter(|node| !node.leaving && node.id != id).count();
     // Two nodes are less available than one, so the operator may go back.
-    let is_pair = directory.nodes.len() == 2 && directory.allows(Feature::MachineKeys);
+    let is_pair = directory.nodes.len() == 2 && directory.has_machine_keys();
     let needed = if is_pair { 1 } else { directory.nodes_needed() };
     if stay < needed {
         let (name, remaining, needed) = (node.name.clone(), stay as u32, needed as u32);

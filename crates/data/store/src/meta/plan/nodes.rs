@@ -131,10 +131,6 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
         return Err(Refusal::invalid(Code::BadNonce(())));
     }
     check_version(directory, &requested)?;
-    if !directory.allows(Feature::MachineKeys) {
-        // Replicas of the previous release drop these fields.
-        (requested.machine_key, requested.router_url) = Default::default();
-    }
     (requested.readmitted, requested.key_generation) = Default::default();
     let used = by_token(directory, &mut requested, &join.token, stamp_ms)?;
     if let Some(removed) = directory.removed_nodes.get(&NodeId(requested.id)) {
@@ -143,14 +139,14 @@ pub(super) fn join(directory: &Directory, join: JoinNode, stamp_ms: u64) -> Resu
     }
     check_machine_key(directory, &requested)?;
     let known = directory.nodes.get(&NodeId(requested.id));
-    let exchanges = known.is_some() && directory.allows(Feature::ExchangedAddresses);
+    let exchanges = known.is_some() && directory.exchanges_addresses();
     let others = directory.nodes.values().filter(|node| node.id != requested.id && !exchanges);
     let replaced = directory
         .nodes
         .get(&NodeId(join.replaces))
         .filter(|_| used.is_some() && !requested.machine_key.is_empty());
     // A removal may be waiting for this very machine. Their keys tell the two nodes apart.
-    let may_reuse = directory.allows(Feature::ReusedAddresses) && !requested.machine_key.is_empty();
+    let may_reuse = directory.reuses_addresses() && !requested.machine_key.is_empty();
     let yields = |other: &NodeRecord| may_reuse && other.leaving && other.name != requested.name;
     check_node(&requested, others.filter(|other| Some(*other) != replaced && !yields(other)))?;
     let Some(known) = known else {
@@ -210,11 +206,10 @@ fn by_token(
     token: &[u8],
     stamp_ms: u64,
 ) -> Result<Option<JoinToken>, Refusal> {
-    // Below this cluster version, the token of a node that has an id is ignored.
-    let chosen = requested.id != 0;
-    if token.is_empty() || chosen && !directory.allows(Feature::JoinTokens) {
+    if token.is_empty() {
         return Ok(None);
     }
+    let chosen = requested.id != 0;
     // Every machine that was ever a member knows the nonces, so they prove nothing alone.
     let known = directory.nodes.values().find(|node| {
         node.boot_nonce == requested.boot_nonce && node.machine_key == requested.machine_key

@@ -11,7 +11,6 @@ use ranch_proto::schema::{
     Recover, RemovedNode, ShardRecord, ShardRestart, TenantMove, TenantRecord, record::Entity,
     tenant_move::Phase,
 };
-use ranch_proto::versions::Feature;
 
 use super::{
     Plan, Refusal, grants, keys, leaving, losses, put, shard_moves, tenant_moves, tenants,
@@ -59,9 +58,7 @@ pub(super) fn recover(
             survivors.insert(*id, NodeRecord { highest_number, ..node.clone() });
         }
     }
-    if recover.cluster_version() >= Feature::LossMarks.since() {
-        records.extend(losses::mark_shards(directory, &recover.shards, stamp_ms));
-    }
+    records.extend(losses::mark_shards(directory, &recover.shards, stamp_ms));
     // Lost entries may have ended a grant or used up its refresh token.
     records
         .extend(directory.tenants.keys().flat_map(|id| grants::removals(directory, id, |_| true)));
@@ -137,7 +134,7 @@ fn correct(directory: &Directory, found: &FoundTenant, stamp_ms: u64) -> Vec<Rec
     let (shard, arrived) = (found.shard, directory.epoch + 1);
     let has_restarted = directory.reconciliation().is_some_and(|it| it.restarted.contains(&shard));
     let record = |mut tenant: TenantRecord| {
-        if has_restarted && directory.allows(Feature::LossMarks) {
+        if has_restarted && directory.marks_losses() {
             tenant = losses::marked(&tenant, Loss { recovered_ms: stamp_ms, ..Loss::default() });
         }
         put(Entity::Tenant(tenant))

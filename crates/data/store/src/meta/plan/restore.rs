@@ -50,15 +50,7 @@ pub(super) fn begin(
         return resume(directory, known, from.enabled, &request, stamp_ms);
     }
     let salted = with_salts(cluster, &request.salts)?;
-    let mut listed = request.keys;
-    if directory.allows(Feature::ChildKeys) {
-        listed.extend(request.child_keys);
-    } else {
-        // Release 0.6.0 does not know this field.
-        for key in &mut listed {
-            key.manages_keys = None;
-        }
-    }
+    let mut listed = [request.keys, request.child_keys].concat();
     if !directory.allows(Feature::ErasureRights) {
         for key in &mut listed {
             key.erases_history = None;
@@ -198,15 +190,14 @@ fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Re
         let hash = check_key(key, owner)?;
         let is_revoked = directory.key_by_hash(&hash).is_some_and(|known| known.revoked)
             || directory.withdrawn_keys.contains_key(&key.hash[..]);
-        if is_revoked && directory.allows(Feature::Revocations) {
+        if is_revoked && directory.has_revocations() {
             continue;
         }
         if directory.has_key(&hash) || !hashes.insert(hash) {
             let key = TenantKey { tenant: owner.to_owned(), key_id: key.key_id.clone() };
             return Err(Refusal::exists(Code::RestoredKeyTaken(key)));
         }
-        let from_file = key.from_file && directory.allows(Feature::KeySuccessors);
-        restored.push(KeyRecord { from_file, ..key.clone() });
+        restored.push(key.clone());
     }
     child_keys::revoke_orphans(&mut restored);
     Ok(restored.into_iter().map(KeyRecord::into_entity).map(put).collect())

@@ -5,7 +5,6 @@ use ranch_proto::directory::Directory;
 use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{Record, SecretSetting, SetSecret, record::Entity};
 use ranch_proto::secret_setting::{VALUE_BYTES_MAX, is_valid_name};
-use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, put};
 
@@ -14,9 +13,6 @@ const SETTINGS_MAX: usize = 64;
 
 pub(super) fn set(directory: &Directory, request: SetSecret) -> Result<Plan, Refusal> {
     let SetSecret { name, value, if_revision } = request;
-    if !directory.allows(Feature::SecretSettings) {
-        return Err(Refusal::invalid(Code::SecretsNeedVersion(())));
-    }
     if !is_valid_name(&name) || value.len() > VALUE_BYTES_MAX {
         return Err(Refusal::invalid(Code::BadSecret(())));
     }

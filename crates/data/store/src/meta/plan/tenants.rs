@@ -162,9 +162,7 @@ pub(super) fn purged(directory: &Directory, purged: &TenantPurged) -> Result<Pla
 pub(super) fn key_removals(directory: &Directory, id: &str) -> Vec<Record> {
     let mut keys: Vec<&KeyRecord> =
         directory.all_keys_of(id).filter(|key| key.grant.is_none()).collect();
-    if directory.allows(Feature::Revocations) {
-        keys.retain(|key| !key.revoked);
-    }
+    keys.retain(|key| !key.revoked);
     // Maps have no order, but all replicas must make the same records.
     keys.sort_unstable_by(|a, b| a.hash.cmp(&b.hash));
     let removal =

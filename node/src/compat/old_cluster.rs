@@ -12,8 +12,8 @@ use ranch_proto::versions::SERVED_MIN;
 use ranch_raft::group::Urgency;
 use ranch_store::MetaFeed;
 
-use super::upgrade;
 use crate::cluster::Cluster;
+use crate::membership::upgrade;
 use crate::replicas::proposals::MetaProposer;
 use crate::replication::transfer_leadership::{Leaderships, Successors};
 use crate::tasks::{Outcome, Task, TaskError};
