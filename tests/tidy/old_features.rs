@@ -1,4 +1,4 @@
-//! The store's rules for cluster versions that are no longer served belong in `compat/`.
+//! Rules for cluster versions that are no longer served belong in their crate's `compat` module.
 
 use crate::assert_none;
 use crate::sources::{Source, files, root};
@@ -6,22 +6,6 @@ use crate::sources::{Source, files, root};
 /// Single conditions within code that all versions share, in their order in each file. Add to this
 /// list only when `SERVED_MIN` is raised.
 const REMAINING: &[(&str, &[&str])] = &[
-    ("db/disk/last_marks.rs", &["LastMarks"]),
-    ("history/clock.rs", &["ConfirmedTime", "ConfirmedTime"]),
-    ("meta.rs", &["AdminIdempotency"]),
-    ("meta/first_results.rs", &["AdminIdempotency"]),
-    ("meta/plan.rs", &["KeySuccessors"]),
-    ("meta/plan/backups.rs", &["BackupTurns"]),
-    ("meta/plan/child_keys.rs", &["LateKeyPruning"]),
-    ("meta/plan/keys.rs", &["KeySuccessors", "KeySuccessors", "Revocations"]),
-    ("meta/plan/leaving.rs", &["MachineKeys"]),
-    ("meta/plan/nodes.rs", &["MachineKeys", "ExchangedAddresses", "ReusedAddresses", "JoinTokens"]),
-    ("meta/plan/recovery.rs", &["LossMarks", "LossMarks"]),
-    ("meta/plan/restore.rs", &["ChildKeys", "Revocations", "KeySuccessors"]),
-    ("meta/plan/secrets.rs", &["SecretSettings"]),
-    ("meta/plan/tenants.rs", &["Revocations"]),
-    ("shard/dedup.rs", &["CommandAge", "RememberedCommandAge", "ShortCleanups"]),
-    ("shard/idempotency_keys.rs", &["ShortCleanups"]),
     ("shard/job.rs", &["Operations"]),
     ("shard/moving.rs", &["MoveSources"]),
     ("shard/range.rs", &["Operations", "CompleteRestores", "ErasureAcrossMoves"]),
@@ -41,6 +25,11 @@ const REMAINING: &[(&str, &[&str])] = &[
     ("shard/scroll_executor/transaction.rs", &["CompleteUndo", "PhextChanges"]),
     ("shard/scroll_executor/uploads.rs", &["UploadEviction"]),
 ];
+
+/// The crates that this rule covers: those that a server consists of.
+const CRATES: [&str; 5] = ["crates/base/", "crates/data/", "node/", "proto/", "router/"];
+/// The files that define features and formats, besides the `compat` modules.
+const DEFINITIONS: [&str; 2] = ["proto/src/versions.rs", "crates/data/store/src/format.rs"];
 
 /// The word after each occurrence of `prefix`, outside of comments.
 fn words_after<'a>(code: &'a str, prefix: &'a str) -> impl Iterator<Item = &'a str> {
@@ -63,12 +52,13 @@ fn is_old(feature: &str, versions: &str) -> bool {
 }
 
 #[test]
-fn the_store_checks_for_old_features_only_in_compat() {
+fn servers_check_for_old_features_only_in_compat() {
     let versions = std::fs::read_to_string(root().join("proto/src/versions.rs")).unwrap();
     let mut faults = Vec::new();
     for Source { path, text } in files(&["rs"]) {
-        let Some(file) = path.strip_prefix("crates/data/store/src/") else { continue };
-        if file.starts_with("compat/") || file == "format.rs" {
+        let Some((folder, file)) = path.split_once("src/") else { continue };
+        let is_covered = CRATES.iter().any(|it| folder.starts_with(it));
+        if !is_covered || file.starts_with("compat") || DEFINITIONS.contains(&path.as_str()) {
             continue;
         }
         let found: Vec<_> =

@@ -29,6 +29,28 @@ impl Format {
         self.has(Feature::Jobs)
     }
 
+    /// Whether the shard records each tenant's last erasure.
+    pub(crate) const fn records_marks(self) -> bool {
+        self.has(Feature::LastMarks)
+    }
+
+    /// Whether the history clock records since when it has not jumped.
+    pub(crate) const fn confirms_time(self) -> bool {
+        self.has(Feature::ConfirmedTime)
+    }
+
+    /// Whether an entry forgets only a few request ids and idempotency keys.
+    pub(crate) const fn limits_cleanups(self) -> bool {
+        self.has(Feature::ShortCleanups)
+    }
+
+    /// The last entry that counts as forgotten, if the shard begins to refuse commands by their age
+    /// at the entry `index`. Its request ids are complete from the entry `remembered` on.
+    pub(crate) fn counts_as_forgotten(self, index: u64, remembered: u64) -> Option<u64> {
+        let first = if self.has(Feature::RememberedCommandAge) { remembered } else { index };
+        self.has(Feature::CommandAge).then_some(first.saturating_sub(1))
+    }
+
     /// Whether a coordinate key is of a kind that the format can store.
     pub(crate) fn accepts_key(self, key: &[u8]) -> bool {
         (self.has(Feature::ExactPaths) || !Coordinate::is_path_key(key))

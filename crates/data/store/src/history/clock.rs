@@ -9,8 +9,6 @@
 //! A long pause between two entries looks like a jump. The leader tells them apart, and
 //! [confirms](HistoryClock::confirm) the time after a pause.
 
-use ranch_proto::versions::Feature;
-
 use crate::db::totals::totals_rows::HISTORY_MS;
 use crate::format::Format;
 
@@ -72,7 +70,7 @@ impl HistoryClock {
                 known if jumps_back => stamp_ms.max(known.unwrap_or(0)),
                 known => known.unwrap_or(previous_ms),
             };
-            let monotonic_since_ms = format.has(Feature::ConfirmedTime).then_some(since_ms);
+            let monotonic_since_ms = format.confirms_time().then_some(since_ms);
             return Self { now_ms, unsettled_ms: HISTORY_MS, monotonic_since_ms };
         }
         match self.unsettled_ms.saturating_sub(elapsed) {
@@ -95,9 +93,8 @@ impl HistoryClock {
     pub(crate) fn expiry(self, stamp_ms: u64, format: Format) -> Expiry {
         let margin = if self.unsettled_ms == 0 { CLOCK_JUMP_MS } else { u64::MAX };
         let future_ms = self.now_ms.saturating_add(margin);
-        let since_jump_ms = format
-            .has(Feature::ConfirmedTime)
-            .then(|| HISTORY_MS.saturating_sub(self.unsettled_ms));
+        let since_jump_ms =
+            format.confirms_time().then(|| HISTORY_MS.saturating_sub(self.unsettled_ms));
         Expiry { future_ms, stamp_ms, since_jump_ms, ..Expiry::by_age(self.now_ms) }
     }
 }

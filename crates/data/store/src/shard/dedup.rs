@@ -12,7 +12,6 @@
 
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::limit::Limit;
-use ranch_proto::versions::Feature;
 
 use crate::db::apply::component::Component;
 use crate::db::apply::request_ids::{RequestIds, SPARE_INDEX, Size};
@@ -79,17 +78,12 @@ impl DedupWindow {
     /// Starts to refuse commands by their age from the entry `index` on, which has this format.
     /// Entries forgotten before were not recorded, but they all precede the entries in the window.
     pub(super) fn begin_refusing(&mut self, index: u64, format: Format) {
-        if self.forgotten.is_some() || !format.has(Feature::CommandAge) {
-            return;
-        }
-        let first_remembered = match self.ids.entries().front() {
-            _ if !format.has(Feature::RememberedCommandAge) => index,
+        if self.forgotten.is_none() {
             // A window that has forgotten an entry keeps at least this many operations.
-            Some(first) if self.ids.size().ops >= OPS_MIN => first.index,
-            _ => 0,
-        };
-        self.forgotten = Some(first_remembered.saturating_sub(1));
-        self.forgotten_changed = true;
+            let first = self.ids.entries().front().filter(|_| self.ids.size().ops >= OPS_MIN);
+            self.forgotten = format.counts_as_forgotten(index, first.map_or(0, |it| it.index));
+            self.forgotten_changed = self.forgotten.is_some();
+        }
     }
 
     /// Writes the row of the current entry, and forgets the oldest entries.
@@ -102,7 +96,7 @@ impl DedupWindow {
     ) {
         self.ids.store_entry(index, stamp_ms, batch);
         let bytes_max = Limit::RequestIdBytes.of(DEDUP_BYTES_MAX);
-        let is_short = format.has(Feature::ShortCleanups);
+        let is_short = format.limits_cleanups();
         let mut ids_left = if is_short { FORGOTTEN_IDS_MAX } else { usize::MAX };
         while let Some(first) = self.ids.entries().front() {
             let Size { ops, bytes } = self.ids.size();

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::Command;
-use ranch_proto::versions::Feature;
 
 use crate::db::apply::component::Component;
 use crate::db::apply::machine::{BATCH_ALIGNMENT, SHORT_ALIGNMENT};
@@ -190,7 +189,7 @@ impl IdempotencyKeys {
         age_ms: u64,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        let is_short = format.has(Feature::ShortCleanups);
+        let is_short = format.limits_cleanups();
         let interval = if is_short { SHORT_ALIGNMENT } else { BATCH_ALIGNMENT };
         if !index.is_multiple_of(interval) {
             return Ok(());

@@ -8,7 +8,6 @@
 //! Because the rows are replicated, an entry must mark the same tenants on all replicas.
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::versions::Feature;
 use rocksdb::WriteBatch;
 
 use crate::db::store::StateStore;
@@ -40,7 +39,7 @@ impl LastMarks {
 
     /// Once begun, this covers entries of any version, because a new leader's version can be stale.
     pub(crate) fn end_entry(&mut self, index: u64, format: Format, batch: &mut ApplyBatch) {
-        if !self.is_recording && format.has(Feature::LastMarks) {
+        if !self.is_recording && format.records_marks() {
             self.is_recording = true;
             batch.put(&self.prefix, b"");
         }
