@@ -105,7 +105,7 @@ fn a_child_key_exceeds_neither_its_parent_nor_its_request() {
         let (own, is_new) = (first.pattern.replace('\u{5}', ""), first.is_literal());
         let parent = key(Role::ScopedReadWrite, vec![first, rule("p", "a/b/", Access::Read)]);
         let allowed = selected(&parent);
-        let mut directory = directory(KeyRecord { manages_keys: Some(true), ..parent });
+        let directory = directory(KeyRecord { manages_keys: Some(true), ..parent });
         for (pattern, wanted, request) in &requests {
             let Ok(added) = child_key::add(&directory, request, NOW_MS) else {
                 assert!(*pattern != "*" && !(is_new && *pattern == own), "{own} {pattern}");

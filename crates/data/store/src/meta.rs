@@ -132,7 +132,7 @@ impl MetaMachine {
     }
 
     fn execute(&self, plan: Plan, batch: &mut ApplyBatch) -> MetaResult {
-        let descendants = plan.ended_descendants(&self.feed.directory().read());
+        let descendants = plan.ended_descendants();
         if !plan.records.is_empty() {
             plan.records.iter().for_each(|record| records::store(record, batch));
             let epoch = self.feed.apply(plan.records);

@@ -16,7 +16,7 @@ pub fn apply_to_directory(
         Ok(plan) => plan,
         Err(refusal) => return refused(refusal).explained(),
     };
-    let descendants = plan.ended_descendants(directory);
+    let descendants = plan.ended_descendants();
     for record in plan.records {
         directory.apply(record);
         directory.epoch += 1;

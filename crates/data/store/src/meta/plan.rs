@@ -48,7 +48,7 @@ impl Plan {
     }
 
     /// The ids of the keys and grants that end with the key that this plan revokes.
-    pub(super) fn ended_descendants(&self, directory: &Directory) -> Vec<String> {
+    pub(super) fn ended_descendants(&self) -> Vec<String> {
         let revoked_id = |record: &Record| match &record.entity {
             Some(Entity::Key(key) | Entity::Grant(key)) if key.revoked => Some(key.key_id.clone()),
             _ => None,

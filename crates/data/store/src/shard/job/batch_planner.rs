@@ -12,6 +12,7 @@ use super::MALFORMED;
 use super::batch_slices::{self, Slice, detached};
 use super::planner::Planned;
 use super::rows::JobRows;
+use crate::db::apply::request_ids::Answer as _;
 use crate::db::read::view::View;
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::UsageRow;
