@@ -3,29 +3,6 @@
 use crate::assert_none;
 use crate::sources::{Source, files, root};
 
-/// Single conditions within code that all versions share, in their order in each file. Add to this
-/// list only when `SERVED_MIN` is raised.
-const REMAINING: &[(&str, &[&str])] = &[
-    ("shard/job.rs", &["Operations"]),
-    ("shard/moving.rs", &["MoveSources"]),
-    ("shard/range.rs", &["Operations", "CompleteRestores", "ErasureAcrossMoves"]),
-    ("shard/range/erasure.rs", &["ErasureAcrossMoves"]),
-    ("shard/recovery.rs", &["LossMarks", "SetAside"]),
-    ("shard/repeats.rs", &["TextRows"]),
-    ("shard/scroll_executor.rs", &["KeptReads"]),
-    (
-        "shard/scroll_executor/plan_run.rs",
-        &["MoveSources", "LiteralPaths", "ErasureAcrossMoves", "Parts"],
-    ),
-    (
-        "shard/scroll_executor/retention.rs",
-        &["ProtectedDeletions", "Parts", "KeptPrefixes", "ProtectedDeletions", "HistoryShares"],
-    ),
-    ("shard/scroll_executor/scroll_change.rs", &["Parts", "KeptPrefixes"]),
-    ("shard/scroll_executor/transaction.rs", &["CompleteUndo", "PhextChanges"]),
-    ("shard/scroll_executor/uploads.rs", &["UploadEviction"]),
-];
-
 /// The crates that this rule covers: those that a server consists of.
 const CRATES: [&str; 5] = ["crates/base/", "crates/data/", "node/", "proto/", "router/"];
 /// The files that define features and formats, besides the `compat` modules.
@@ -61,12 +38,8 @@ fn servers_check_for_old_features_only_in_compat() {
         if !is_covered || file.starts_with("compat") || DEFINITIONS.contains(&path.as_str()) {
             continue;
         }
-        let found: Vec<_> =
-            words_after(&text, "Feature::").filter(|name| is_old(name, &versions)).collect();
-        let listed = REMAINING.iter().find(|it| it.0 == file).map_or(&[][..], |it| it.1);
-        if found != listed {
-            faults.push(format!("{path} checks for {found:?}, but REMAINING lists {listed:?}"));
-        }
+        let found = words_after(&text, "Feature::").filter(|name| is_old(name, &versions));
+        faults.extend(found.map(|name| format!("{path} checks for {name}; move that to compat")));
     }
     assert_none(&faults);
 }

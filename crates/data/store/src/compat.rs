@@ -2,7 +2,7 @@
 //!
 //! No leader proposes such entries any more, but released data contains unapplied ones, and every
 //! replica must compute the same rows from them. `tests/state_machines/released_logs.rs` pins those
-//! rows. Any layer may call into this module; tidy rejects new checks for old features elsewhere.
+//! rows. Any layer may call into this module; tidy rejects checks for old features elsewhere.
 
 pub(crate) mod budgets;
 pub(crate) mod change_backfill;

@@ -7,6 +7,7 @@ use ranch_proto::versions::Feature;
 
 use crate::db::totals::totals_rows::{SizeTotals, UsageRow};
 use crate::format::Format;
+use crate::history::budget::Order;
 
 impl Format {
     /// Whether a new text of this length gets its own rows.
@@ -49,6 +50,93 @@ impl Format {
     pub(crate) fn counts_as_forgotten(self, index: u64, remembered: u64) -> Option<u64> {
         let first = if self.has(Feature::RememberedCommandAge) { remembered } else { index };
         self.has(Feature::CommandAge).then_some(first.saturating_sub(1))
+    }
+
+    /// The order for a tenant that can have contents. A new leader may still propose entries of the
+    /// previous cluster version, which must not drop protected deletions.
+    pub(crate) const fn eviction_order(self, usage: &UsageRow) -> Order {
+        if self.has(Feature::ProtectedDeletions) || usage.contents.protected.is_some() {
+            Order::Protection
+        } else if self.has(Feature::HistoryShares) {
+            Order::Shares
+        } else {
+            Order::LargestFirst
+        }
+    }
+
+    /// Whether long texts have their own rows, and a retry can get an earlier version.
+    pub(crate) const fn has_text_rows(self) -> bool {
+        self.has(Feature::TextRows)
+    }
+
+    /// Whether files and long texts are lists of parts, and versions have attributes.
+    pub(crate) const fn has_parts(self) -> bool {
+        self.has(Feature::Parts)
+    }
+
+    /// Whether a phext's totals record its last change.
+    pub(crate) const fn records_phext_changes(self) -> bool {
+        self.has(Feature::PhextChanges)
+    }
+
+    /// Whether paths that resemble a coordinate are stored without padding.
+    pub(crate) const fn has_literal_paths(self) -> bool {
+        self.has(Feature::LiteralPaths)
+    }
+
+    /// Whether the texts that a batch with writes has read are kept for its retries.
+    pub(crate) const fn keeps_reads(self) -> bool {
+        self.has(Feature::KeptReads)
+    }
+
+    /// Whether a text's short versions stay when it grows too large for the history.
+    pub(crate) const fn keeps_prefixes(self) -> bool {
+        self.has(Feature::KeptPrefixes)
+    }
+
+    /// Whether a full history protects recent deletions.
+    pub(crate) const fn protects_deletions(self) -> bool {
+        self.has(Feature::ProtectedDeletions)
+    }
+
+    /// Whether idle uploads are evicted when their tenant needs the room.
+    pub(crate) const fn evicts_uploads(self) -> bool {
+        self.has(Feature::UploadEviction)
+    }
+
+    /// Whether the shard stores operations, and a job holds only its spans.
+    pub(crate) const fn stores_operations(self) -> bool {
+        self.has(Feature::Operations)
+    }
+
+    /// Whether a restore puts back expiries, and no operation reaches the quota midway.
+    pub(crate) const fn restores_completely(self) -> bool {
+        self.has(Feature::CompleteRestores)
+    }
+
+    /// Whether an undo by key can reverse a shortened expiry.
+    pub(crate) const fn undoes_expiries(self) -> bool {
+        self.has(Feature::CompleteUndo)
+    }
+
+    /// Whether the shard records where scrolls have moved from.
+    pub(crate) const fn records_move_sources(self) -> bool {
+        self.has(Feature::MoveSources)
+    }
+
+    /// Whether an erasure follows moves and restores, and may have a scope.
+    pub(crate) const fn erases_across_moves(self) -> bool {
+        self.has(Feature::ErasureAcrossMoves)
+    }
+
+    /// Whether a recovery leaves the totals of purged tenants empty.
+    pub(crate) const fn recovery_skips_purged(self) -> bool {
+        self.has(Feature::LossMarks)
+    }
+
+    /// Whether a recovery sets rows aside before it removes them.
+    pub(crate) const fn recovery_sets_aside(self) -> bool {
+        self.has(Feature::SetAside)
     }
 
     /// Whether a coordinate key is of a kind that the format can store.

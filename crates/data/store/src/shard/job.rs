@@ -29,7 +29,6 @@ use ranch_proto::schema::{
     Command, CommandResult, Job, JobCursor, JobState, JobStep, RangeProgress, StepPlan,
 };
 use ranch_proto::spans::Spans;
-use ranch_proto::versions::Feature;
 use rows::{JobRows, Jobs};
 
 use super::dedup::DedupWindow;
@@ -135,7 +134,7 @@ impl JobHandler<'_> {
 
     fn first_phase(&self, command: &Command) -> Phase {
         match &command.range {
-            _ if !self.executor.format().has(Feature::Operations) => Phase::WholeTenant,
+            _ if !self.executor.format().stores_operations() => Phase::WholeTenant,
             Some(op) if op.dry_run => Phase::DryRun,
             Some(_) => Phase::Checking,
             // The check of a batch reads the latest rows, which must not change meanwhile.

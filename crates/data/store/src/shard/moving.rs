@@ -12,7 +12,6 @@ use ranch_proto::schema::{
     Command, CommandResult, MoveStep, MovedRow, MovedRows, OpStatus, TenantFence, move_step::Step,
     op, tenant_fence::State,
 };
-use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::scroll_executor::generation_of;
@@ -225,7 +224,7 @@ impl ShardMachine {
         }
         let mut fence = TenantFence { sequence: moved.sequence, digest: moved.digest, ..fence };
         if let Some(handover) = moved.last {
-            if !self.executor.format().has(Feature::MoveSources) {
+            if !self.executor.format().records_move_sources() {
                 // Scrolls may have been renamed between two passes, and no row says where.
                 let (first, last) = keys::tenant_bounds(Kind::Header, self.group, tenant);
                 batch.mark_moved(&first, &last);

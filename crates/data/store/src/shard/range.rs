@@ -154,10 +154,7 @@ impl RangeHandler<'_> {
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         let mut running = self.operations.of_command(command)?;
-        if running.is_none()
-            && !command.needs_job()
-            && self.executor.format().has(Feature::Operations)
-        {
+        if running.is_none() && !command.needs_job() && self.executor.format().stores_operations() {
             running = operations::first_row(command, stored.as_ref(), time.stamp_ms);
         }
         match run_blocking(|| self.step(command, op, stored, time, batch))? {
@@ -277,13 +274,13 @@ impl RangeHandler<'_> {
         };
         let past = &Past { view, group, tenant, usage, changes, scope };
         let (is_first, expiry_ms) = (stored.is_none(), self.executor.clocks.time_ms(tenant)?);
-        let is_complete = self.executor.format().has(Feature::CompleteRestores);
+        let is_complete = self.executor.format().restores_completely();
         let (op, mut progress) = progress::begin(op, stored, usage.revision);
         let op = &op;
         let step = Step { command, op, past, writable, is_first, expiry_ms, is_complete };
         if op.kind() == Kind::EraseHistory {
             let format = self.executor.format();
-            if (!scope.is_all() && !format.has(Feature::ErasureAcrossMoves))
+            if (!scope.is_all() && !format.erases_across_moves())
                 || (op.recursive && !format.has(Feature::RecursiveErasure))
             {
                 return Ok(None);

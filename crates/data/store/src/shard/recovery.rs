@@ -2,7 +2,6 @@
 
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{Command, TenantGeneration, tenant_fence::State};
-use ranch_proto::versions::Feature;
 
 use super::ShardMachine;
 use super::scroll_executor::generation_of;
@@ -44,13 +43,13 @@ impl ShardMachine {
         let has_later_job = self.jobs.generation(&command.tenant) > Some(generation_of(command));
         let usage = self.executor.tenants.usage(&command.tenant)?;
         let is_purged = usage.generation > generation_of(command) && usage.revision == 0;
-        Ok(self.executor.format().has(Feature::LossMarks) && !has_later_job && is_purged)
+        Ok(self.executor.format().recovery_skips_purged() && !has_later_job && is_purged)
     }
 
     /// Whether a predecessor of the command's tenant has writes here, which a recovery must set
     /// aside.
     pub(super) fn has_earlier_writes(&mut self, command: &Command) -> Result<bool, StateError> {
-        Ok(self.executor.format().has(Feature::SetAside)
+        Ok(self.executor.format().recovery_sets_aside()
             && self.executor.tenants.usage(&command.tenant)?.is_written()
             && self.earlier_generation(command)?.is_some())
     }

@@ -5,7 +5,6 @@
 //! later text.
 
 use ranch_proto::schema::{Command, CommandResult, Op, OpResult, OpStatus, op::Kind as OpKind};
-use ranch_proto::versions::Feature;
 
 use super::outcome::Outcome;
 use super::scroll_executor::ScrollExecutor;
@@ -49,7 +48,7 @@ fn with_ttl(
     op: &Op,
     result: OpResult,
 ) -> Result<OpResult, StateError> {
-    if !executor.format().has(Feature::TextRows) {
+    if !executor.format().has_text_rows() {
         return Ok(result);
     }
     let Some((_, scroll)) = executor.find_version(tenant, op, result.revision)? else {

@@ -33,7 +33,6 @@ use plan_run::PlanRun;
 use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::schema::{AddParts, Command, CommandResult, Op, OpResult, OpStatus, op::Kind};
 use ranch_proto::sizes::WHOLE_MAX;
-use ranch_proto::versions::Feature;
 use retention::Retention;
 use scroll_loader::ScrollLoader;
 use transaction::Transaction;
@@ -455,7 +454,7 @@ impl ScrollExecutor {
     }
 
     pub(super) fn kept_reads<'a>(&'a mut self, tenant: &'a str) -> KeptReads<'a> {
-        let is_enabled = self.format().has(Feature::KeptReads);
+        let is_enabled = self.format().keeps_reads();
         let (rows, load) = (&mut self.histories.rows, &mut self.loader.load);
         KeptReads { rows, group: self.group, tenant, load, is_enabled }
     }

@@ -13,7 +13,6 @@ use ranch_proto::coordinate::Coordinate;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Erasure, RangeCounts, RangeProgress};
-use ranch_proto::versions::Feature;
 use walk::Walk;
 
 use super::progress::{Step, add};
@@ -58,7 +57,7 @@ pub(super) fn erase(
         return Ok(());
     };
     let named = past.history_key(&op.phext, &coordinate.to_key())?;
-    if is_first && executor.format().has(Feature::ErasureAcrossMoves) {
+    if is_first && executor.format().erases_across_moves() {
         let pending = walk::begin(past, &named, u64::MAX)?;
         progress.erasure = Some(Box::new(Erasure { pending, ..Erasure::default() }));
     }

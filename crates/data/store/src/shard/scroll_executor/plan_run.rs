@@ -165,7 +165,7 @@ impl<'a> PlanRun<'a> {
         let Some(ends) = addresses.clone().min().zip(addresses.max()) else { return Ok(()) };
         let [first, last] =
             [ends.0, ends.1].map(|at| keys::header(past.group, past.tenant, at.0, at.1));
-        if !self.format.has(Feature::MoveSources) {
+        if !self.format.records_move_sources() {
             batch.mark_moved(&first, &last);
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl<'a> PlanRun<'a> {
                     .is_some_and(|it| self.past.usage.is_shared(&change.coordinate, it.revision))
         };
         self.cause == Cause::Restore
-            && self.format.has(Feature::LiteralPaths)
+            && self.format.has_literal_paths()
             && self.plan.items.iter().any(is_padded)
     }
 }
@@ -214,7 +214,7 @@ fn ops_of_plan(
             continue;
         };
         write.media_type = past.media_type(key, *version)?;
-        if cause == Cause::Restore && format.has(Feature::ErasureAcrossMoves) {
+        if cause == Cause::Restore && format.erases_across_moves() {
             write.reverts_to = version.info().revision;
         }
         if let Some(moved_at) = item.moved_at {
@@ -228,7 +228,7 @@ fn ops_of_plan(
             (write.text, write.undone) = (text, undone.map(Box::new));
             given = given.map(|it| Attributes { mtime_ms: None, ..it });
         }
-        if given.is_some() || format.has(Feature::Parts) {
+        if given.is_some() || format.has_parts() {
             // The target must not stay executable.
             let given = given.unwrap_or_default();
             write.attributes = Some(Attributes { executable: Some(given.executable()), ..given });

@@ -1,7 +1,6 @@
 //! Records the changes of a command in the history, and decides what the history may keep.
 
 use ranch_proto::schema::{Command, OpResult, OpStatus, op::Kind};
-use ranch_proto::versions::Feature;
 
 use super::StepContext;
 use super::histories::TenantHistory;
@@ -92,8 +91,7 @@ impl Retention {
     ) -> Result<(), StateError> {
         let lost_until = history.usage().history_complete_from();
         let keeps_nothing = command.history_ms == Some(0);
-        if !self.format.has(Feature::ProtectedDeletions) || (lost_until <= before && !keeps_nothing)
-        {
+        if !self.format.protects_deletions() || (lost_until <= before && !keeps_nothing) {
             return Ok(());
         }
         for (op, result) in command.ops.iter().zip(results) {
@@ -138,7 +136,7 @@ impl Retention {
             history.update_usage(|usage| usage.contents.trim_budget = None);
         } else if !self.is_history_needed {
             let budget = Budget::continued(bytes, usage.contents.protected().reserve, expiry)
-                .in_order(self.order(&usage))
+                .in_order(self.format.eviction_order(&usage))
                 .after_work(self.trimmer.work());
             self.trimmer.enforce(history, budget)?;
         }
@@ -170,7 +168,7 @@ impl Retention {
         expiry: Expiry,
     ) -> Budget {
         let mut usage = history.usage();
-        let uses_parts = self.format.has(Feature::Parts) || usage.contents.is_used();
+        let uses_parts = self.format.has_parts() || usage.contents.is_used();
         let recorded = usage.revision.saturating_sub(usage.change_totals().feed_start());
         let budget = match &mut usage.sizes {
             Some(sizes) => {
@@ -194,20 +192,9 @@ impl Retention {
         let undo = usage.contents.undo();
         let growth = command.quota_bytes.map_or(0, |_| undo.growth_bytes.min(used));
         let budget = budget.enlarged_by(undo.bytes + growth);
-        let budget = budget.keeping_prefixes(self.format.has(Feature::KeptPrefixes));
-        let order = if uses_parts { self.order(&usage) } else { Order::OldestFirst };
+        let budget = budget.keeping_prefixes(self.format.keeps_prefixes());
+        let order =
+            if uses_parts { self.format.eviction_order(&usage) } else { Order::OldestFirst };
         budget.in_order(order).after_work(self.trimmer.work())
-    }
-
-    /// The order for a tenant that can have contents. A new leader may still propose entries of the
-    /// previous cluster version, which must not drop protected deletions.
-    fn order(&self, usage: &UsageRow) -> Order {
-        if self.format.has(Feature::ProtectedDeletions) || usage.contents.protected.is_some() {
-            Order::Protection
-        } else if self.format.has(Feature::HistoryShares) {
-            Order::Shares
-        } else {
-            Order::LargestFirst
-        }
     }
 }

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use ranch_proto::parts::part_bytes_min;
 use ranch_proto::schema::{Cause, Command, Op, op::Kind};
 use ranch_proto::sizes::SCROLL_COST;
-use ranch_proto::versions::Feature;
 
 use crate::compat::{budgets, tails};
 use crate::db::totals::contents_totals::ContentsTotals;
@@ -72,7 +71,7 @@ impl ScrollChange {
         match &self.text {
             TextChange::Adopt(text) => text.rows.contents,
             TextChange::Append(_) | TextChange::Keep => self.before.map_or(0, |it| it.contents),
-            _ if !format.needs_rows(length) || !format.has(Feature::Parts) => 0,
+            _ if !format.needs_rows(length) || !format.has_parts() => 0,
             _ if length <= part_bytes_min() as u64 && !may_repeat => 0,
             _ => contents.take_number(),
         }
@@ -149,7 +148,7 @@ impl ScrollChange {
         }
         if let Some(before) = before {
             // A short version must not depend on a long text, which may be too large to keep.
-            let needs_copy = scrolls.format.has(Feature::KeptPrefixes)
+            let needs_copy = scrolls.format.keeps_prefixes()
                 && !is_in_rows
                 && scrolls.format.needs_rows(after.length);
             let old = match text {

@@ -7,7 +7,6 @@
 use bytes::Bytes;
 use ranch_proto::schema::{Command, Op, Restored};
 use ranch_proto::sizes::scroll_cost;
-use ranch_proto::versions::Feature;
 
 use super::generation_of;
 use super::histories::Histories;
@@ -199,7 +198,7 @@ impl<'a> Transaction<'a> {
         }
         self.clocks.record(&command.tenant, expires_ms)?;
         let shortens = expires_ms > 0 && !(1..expires_ms).contains(&before.expires_ms);
-        if shortens && self.scrolls().format.has(Feature::CompleteUndo) {
+        if shortens && self.scrolls().format.undoes_expiries() {
             self.clocks.add_touch(command, revision)?;
         }
         if shortens && command.undo_account() > 0 {
@@ -229,7 +228,7 @@ impl<'a> Transaction<'a> {
         let mut totals = phext_before;
         totals.storage_bytes = totals.storage_bytes - old_cost + new_cost;
         totals.scrolls = recount(totals.scrolls, existed, exists);
-        if scrolls.format.has(Feature::PhextChanges) {
+        if scrolls.format.records_phext_changes() {
             totals.revision = totals.revision.max(after.revision);
             totals.modified_ms = totals.modified_ms.max(after.modified_ms);
         }

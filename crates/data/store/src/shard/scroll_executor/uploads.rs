@@ -4,7 +4,6 @@ use ranch_proto::schema::{
     AddParts, Command, CommandResult, Op, OpResult, OpStatus, UploadedContents,
 };
 use ranch_proto::sizes::INLINE_MAX;
-use ranch_proto::versions::Feature;
 
 use super::histories::TenantHistory;
 use super::{done, generation_of, refused};
@@ -26,7 +25,7 @@ pub(super) struct Uploads {
 
 impl Uploads {
     pub(super) fn begin_entry(&mut self, format: Format) {
-        *self = Self { evicts: format.has(Feature::UploadEviction), examined: 0 };
+        *self = Self { evicts: format.evicts_uploads(), examined: 0 };
     }
 
     pub(super) fn add_parts(
