@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Directories without sources. `scripts/rocksdb` writes into `.cargo`.
-const NOT_SOURCES: [&str; 5] = ["target", ".git", ".cargo", "data", "node_modules"];
+const NOT_SOURCES: [&str; 4] = ["target", ".git", ".cargo", "node_modules"];
+/// Where `make up` keeps its cluster.
+const LOCAL_CLUSTER: &str = "data";
 
 /// A file: its path from the root of the repository, and its text.
 pub struct Source {
@@ -33,7 +35,7 @@ fn walk(dir: &Path, parent: &str, kinds: &[&str], found: &mut Vec<Source>) {
         let name = entry.file_name().to_string_lossy().into_owned();
         let path = if parent.is_empty() { name.clone() } else { format!("{parent}/{name}") };
         if entry.path().is_dir() {
-            if !NOT_SOURCES.contains(&name.as_str()) {
+            if !NOT_SOURCES.contains(&name.as_str()) && path != LOCAL_CLUSTER {
                 walk(&entry.path(), &path, kinds, found);
             }
             continue;

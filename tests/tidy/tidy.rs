@@ -4,6 +4,7 @@
 // A test fails by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod layers;
 mod long_tests;
 mod messages;
 mod node_handles;
@@ -11,167 +12,10 @@ mod old_features;
 mod replicated_words;
 mod sources;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
-
-use serde_json::Value;
 
 use sources::{Source, files, root};
 
-/// The workspace's crates without the prefix `ranch-`, each with the crates it may depend on.
-const DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("proto", &[]),
-    ("platform", &["proto"]),
-    ("config", &["platform", "proto"]),
-    ("placement", &["platform", "proto"]),
-    ("compression", &[]),
-    ("front-matter", &[]),
-    ("search", &["front-matter"]),
-    ("markdown", &["front-matter", "proto"]),
-    ("merge", &["front-matter"]),
-    ("net", &["compression", "config", "platform", "proto"]),
-    ("disk", &["platform", "proto"]),
-    ("raft", &["disk", "platform", "proto"]),
-    (
-        "store",
-        &[
-            "compression",
-            "disk",
-            "markdown",
-            "merge",
-            "placement",
-            "platform",
-            "proto",
-            "raft",
-            "search",
-        ],
-    ),
-    ("groups", &["config", "platform", "proto", "raft", "store"]),
-    (
-        "node",
-        &[
-            "compression",
-            "config",
-            "disk",
-            "groups",
-            "http-client",
-            "net",
-            "placement",
-            "platform",
-            "proto",
-            "raft",
-            "store",
-        ],
-    ),
-    ("api", &["config", "platform", "proto"]),
-    (
-        "router",
-        &[
-            "api",
-            "compression",
-            "config",
-            "front-matter",
-            "http-client",
-            "markdown",
-            "merge",
-            "net",
-            "placement",
-            "platform",
-            "proto",
-            "search",
-        ],
-    ),
-    ("http-client", &["api", "compression", "config", "net", "platform", "proto"]),
-    ("backup", &["api", "compression", "http-client", "platform", "proto"]),
-    ("sync", &["api", "http-client", "merge", "platform", "proto"]),
-    ("server-runtime", &["config"]),
-    ("terminal", &["proto"]),
-    ("connection", &["api", "config", "http-client", "net", "platform", "proto", "terminal"]),
-    ("machines", &["api", "platform", "terminal"]),
-    (
-        "cli",
-        &[
-            "api",
-            "backup",
-            "config",
-            "connection",
-            "http-client",
-            "machines",
-            "net",
-            "platform",
-            "proto",
-            "sync",
-            "terminal",
-        ],
-    ),
-    (
-        "ranch",
-        &[
-            "api",
-            "cli",
-            "config",
-            "connection",
-            "http-client",
-            "machines",
-            "net",
-            "node",
-            "platform",
-            "proto",
-            "router",
-            "server-runtime",
-            "terminal",
-        ],
-    ),
-    (
-        "chaos",
-        &[
-            "api",
-            "config",
-            "connection",
-            "http-client",
-            "machines",
-            "model",
-            "placement",
-            "platform",
-            "proto",
-            "terminal",
-        ],
-    ),
-    ("model", &[]),
-    ("memory-shards", &["platform", "proto", "raft", "store"]),
-    ("model-store", &["chaos", "memory-shards", "model", "proto", "router"]),
-    (
-        "sim",
-        &[
-            "backup",
-            "chaos",
-            "config",
-            "http-client",
-            "model",
-            "net",
-            "node",
-            "platform",
-            "proto",
-            "router",
-        ],
-    ),
-    ("costs", &[]),
-    ("tidy", &[]),
-];
-/// Further dependencies of tests.
-const TEST_DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("ranch", &["chaos", "model", "placement", "raft", "store", "sync"]),
-    ("groups", &["disk"]),
-    ("costs", &["api", "compression", "markdown", "merge", "proto", "search"]),
-    ("router", &["memory-shards"]),
-    ("sim", &["placement", "raft"]),
-];
-/// Libraries that only some crates may use.
-const RESTRICTED: [(&str, &[&str]); 3] = [
-    ("saphyr-parser", &["front-matter"]),
-    ("rocksdb", &["disk", "store", "raft"]),
-    ("openraft", &["raft", "groups", "node", "sim"]),
-];
 /// Functions that the state machines must not call: applying a command must have the same result on
 /// every replica, and when it is repeated.
 const NOT_DETERMINISTIC: [&str; 4] =
@@ -266,58 +110,6 @@ const HISTORY: [&str; 9] = [
 ];
 
 const COLUMNS_MAX: usize = 100;
-
-/// Dependencies of each package, from `cargo metadata`: name and kind.
-fn packages() -> BTreeMap<String, Vec<(String, Option<String>)>> {
-    let output = Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
-        .current_dir(root())
-        .output()
-        .expect("cargo runs, since it runs this test");
-    let metadata: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stderr)));
-    let text = |value: &Value| value.as_str().map(|it| it.trim_start_matches("ranch-").to_owned());
-    let packages = metadata["packages"].as_array().expect("metadata lists packages").iter();
-    let package = |package: &Value| {
-        let dependencies = package["dependencies"].as_array().expect("and their dependencies");
-        let named = dependencies.iter().map(|dependency| {
-            (text(&dependency["name"]).unwrap_or_default(), text(&dependency["kind"]))
-        });
-        (text(&package["name"]).unwrap_or_default(), named.collect())
-    };
-    packages.map(package).collect()
-}
-
-#[test]
-fn crates_depend_only_on_permitted_crates() {
-    let packages = packages();
-    let known: BTreeSet<_> = DEPENDENCIES.iter().map(|(name, _)| (*name).to_owned()).collect();
-    assert_eq!(packages.keys().cloned().collect::<BTreeSet<_>>(), known, "crates of the workspace");
-    for &(name, allowed) in DEPENDENCIES {
-        for (dependency, kind) in &packages[name] {
-            // A crate may depend on itself to enable features in its tests.
-            let is_ours = known.contains(dependency) && dependency != name;
-            let for_tests = kind.as_deref() == Some("dev")
-                && TEST_DEPENDENCIES
-                    .iter()
-                    .any(|(user, more)| *user == name && more.contains(&dependency.as_str()));
-            assert!(
-                !is_ours || for_tests || allowed.contains(&dependency.as_str()),
-                "{name} must not depend on {dependency}"
-            );
-        }
-    }
-}
-
-#[test]
-fn restricted_libraries_have_only_permitted_users() {
-    for (name, dependencies) in packages() {
-        for (library, users) in RESTRICTED {
-            let uses = dependencies.iter().any(|(dependency, _)| dependency == library);
-            assert!(!uses || users.contains(&name.as_str()), "{name} must not use {library}");
-        }
-    }
-}
 
 /// Panics with a line for each fault.
 fn assert_none(faults: &[String]) {
