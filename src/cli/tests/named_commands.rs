@@ -13,7 +13,7 @@ use clap::{Command, CommandFactory as _};
 use super::super::Cli;
 
 /// Directories with files of others, or with tests, which also have invalid commands.
-const SKIPPED: [&str; 5] = ["target", "data", "dist", "node_modules", "tests"];
+const SKIPPED: [&str; 4] = ["target", "dist", "node_modules", "tests"];
 const EXTENSIONS: [&str; 13] = [
     "md", "rs", "proto", "js", "ts", "py", "toml", "yml", "yaml", "tpl", "json", "service", "timer",
 ];
@@ -130,7 +130,8 @@ fn in_directory(dir: &Path, found: &mut Vec<(String, Mention)>) {
     for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
         let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
         let (stem, extension) = name.rsplit_once('.').unwrap_or((&name, ""));
-        if stem.is_empty() || SKIPPED.contains(&stem) {
+        let is_of_local_cluster = name == "data" && !dir.ends_with("crates");
+        if stem.is_empty() || SKIPPED.contains(&stem) || is_of_local_cluster {
             continue;
         }
         if path.is_dir() {
