@@ -19,8 +19,6 @@ use crate::error::HarnessError;
 use crate::layout::Layout;
 use crate::ranch::Ranch;
 use crate::run::{Outcome, Plan};
-use crate::states::States;
-use crate::verdict::Verdict;
 use crate::wait::until;
 use crate::world::World;
 
@@ -71,12 +69,8 @@ pub(crate) async fn run(
     let tenants = Tenants::add(&ranch, rng.fork(), limit).await?;
     let (meter, disk_bytes) = (Meter::new(&ranch)?, layout.disk_mib * MIB);
     let mut year = Year { ranch, tenants, meter, rng, limit, disk_bytes };
-    let (verdict, states) = match year.live(ageing, plan.duration, say).await {
-        Ok(summary) => (Verdict::Kept(summary), States::compare(&mut year.ranch, false).await?),
-        Err(error) => (Verdict::Broken(vec![error.to_string()]), States::default()),
-    };
-    let verdicts = plan.scenario.promises.iter().map(|it| (*it, verdict.clone())).collect();
-    Ok(Outcome { verdicts, states, logs: year.ranch.logs(), ..Outcome::default() })
+    let story = year.live(ageing, plan.duration, say).await;
+    Outcome::of_story(plan, &mut year.ranch, story).await
 }
 
 /// Returns the `finding`, as an error unless it `is_good`.

@@ -14,8 +14,6 @@ use crate::error::HarnessError;
 use crate::layout::Layout;
 use crate::ranch::Ranch;
 use crate::run::{Outcome, Plan};
-use crate::states::States;
-use crate::verdict::Verdict;
 
 /// Time for which a survivor runs alone after a cancellation: longer than a plan needs to take
 /// effect.
@@ -64,16 +62,8 @@ pub(crate) async fn run(
     let ranch = Ranch::launch(&plan.binary, &Layout { replicas, ..layout }).await?;
     let operator = Operator::new(ranch, plan.scenario.workload.tenants, replicas).await?;
     let mut day = Day { operator, rng };
-    let (verdict, states) = match day.live(plan, say).await {
-        Ok(()) => {
-            let states = States::compare(&mut day.operator.ranch, false).await?;
-            (Verdict::Kept(day.operator.ledger.summary()), states)
-        }
-        // A command that fails, or a cluster that does not return, is a finding, too.
-        Err(error) => (Verdict::Broken(vec![error.to_string()]), States::default()),
-    };
-    let verdicts = plan.scenario.promises.iter().map(|it| (*it, verdict.clone())).collect();
-    Ok(Outcome { verdicts, states, logs: day.operator.ranch.logs(), ..Outcome::default() })
+    let story = day.live(plan, say).await.map(|()| day.operator.ledger.summary());
+    Outcome::of_story(plan, &mut day.operator.ranch, story).await
 }
 
 struct Day {
@@ -132,20 +122,20 @@ impl Day {
         if is_backed_up {
             self.operator.back_up()?;
         }
-        self.operator.kill(&[one])?;
+        self.operator.ranch.kill_nodes(&[one])?;
         self.operator.write(&[one]).await?;
         if self.rng.bool() {
             self.operator.try_to_back_up();
         }
         match episode {
-            Episode::Outage => self.operator.start(&[one]),
+            Episode::Outage => self.operator.ranch.start_nodes(&[one]),
             Episode::LostNode => match self.operator.recover(one).await? {
                 Some(tenants) => self.after_a_loss(&tenants, &[one]).await,
-                None => self.operator.start(&[one]),
+                None => self.operator.ranch.start_nodes(&[one]),
             },
             Episode::LostMajority => {
                 let tenants = self.prepare(one, &others)?;
-                self.operator.start(&[one])?;
+                self.operator.ranch.start_nodes(&[one])?;
                 self.operator.wait_for_decision(one).await?;
                 self.operator.ranch.wait_ready().await?;
                 self.after_a_loss(&tenants, &others).await
@@ -153,20 +143,20 @@ impl Day {
             Episode::Cancellation => {
                 self.prepare(one, &others)?;
                 self.operator.cancel(one)?;
-                self.operator.start(&[one])?;
+                self.operator.ranch.start_nodes(&[one])?;
                 tokio::time::sleep(ALONE).await;
-                self.operator.start(&others)
+                self.operator.ranch.start_nodes(&others)
             }
             Episode::MajorityReturns | Episode::MajorityReturnsAndFails => {
                 self.prepare(one, &others)?;
-                self.operator.start(&others)?;
+                self.operator.ranch.start_nodes(&others)?;
                 self.operator.serve_without(one).await?;
                 let failing =
                     if episode == Episode::MajorityReturns { &[][..] } else { &others[..] };
-                self.operator.kill(failing)?;
-                self.operator.start(&[one])?;
+                self.operator.ranch.kill_nodes(failing)?;
+                self.operator.ranch.start_nodes(&[one])?;
                 self.operator.wait_for_decision(one).await?;
-                self.operator.start(failing)
+                self.operator.ranch.start_nodes(failing)
             }
         }
     }
@@ -174,7 +164,7 @@ impl Day {
     /// Kills the other nodes, and confirms a recovery on the survivor: once, twice, or again after
     /// a cancellation. Returns the tenants that the plan names.
     fn prepare(&mut self, survivor: u32, others: &[u32]) -> Result<Vec<String>, HarnessError> {
-        self.operator.kill(others)?;
+        self.operator.ranch.kill_nodes(others)?;
         if self.rng.bool() {
             self.operator.prepare(survivor)?;
             if self.rng.bool() {

@@ -15,9 +15,9 @@ use crate::fault::{FaultKind, Target};
 use crate::nemesis::{RECOVERY_WAIT, is_healthy};
 use crate::ranch::Ranch;
 use crate::run::Plan;
+use crate::token;
 use crate::verdict::FaultRecord;
 use crate::workload::RunningWorkload;
-use crate::{token, tool};
 
 /// Maximum number of acknowledged writes between two steps of a disaster.
 const WRITES_MAX: u64 = 40;
@@ -97,7 +97,7 @@ impl Site<'_> {
             self.ranch.wait_cluster("a move of a shard", RECOVERY_WAIT, is_moving).await?;
             self.wait_for_writes().await?;
         }
-        survivors.iter().try_for_each(|id| self.ranch.node(*id)?.pause())?;
+        self.ranch.pause_nodes(&survivors)?;
         let cut_off_us = self.load.elapsed_us();
         if disaster.lagging {
             self.wait_for_writes().await?;
@@ -107,7 +107,7 @@ impl Site<'_> {
         let logged = self.tokens_of(&survivors)?;
         let lost_since_us = self.recover(survivors[0], &lost)?;
         let restarted_us = self.load.elapsed_us();
-        survivors.iter().try_for_each(|id| self.ranch.node(*id)?.start())?;
+        self.ranch.start_nodes(&survivors)?;
         self.ranch.wait_ready().await?;
         Ok((lost, Recovery { cut_off_us, restarted_us, logged, lost_since_us }))
     }
@@ -155,9 +155,7 @@ impl Site<'_> {
     }
 
     fn command(&self, node: u32, args: &[&str]) -> Result<String, HarnessError> {
-        let (node, config) = (node.to_string(), self.ranch.config().to_string_lossy());
-        let args = [args, &["--name", &node, "--config", &config]].concat();
-        tool::run(&self.ranch.binary().to_string_lossy(), &args)
+        self.ranch.command(&[args, &["--name", &node.to_string()]].concat())
     }
 
     fn join(&mut self) -> Result<u32, HarnessError> {

@@ -20,6 +20,7 @@ use crate::fault::{clock, names};
 use crate::layout::{Deployment, Layout, NodeConfig};
 use crate::process::{Process, Recipe};
 use crate::reaper::Reaper;
+use crate::tool;
 use crate::wait::until;
 use crate::world::disk::Disk;
 use crate::world::network::{Network, ROUTER_NAME};
@@ -130,8 +131,28 @@ impl Ranch {
 
     /// Starts the router and all member nodes, except those that are running.
     pub fn start_all(&mut self) -> Result<(), HarnessError> {
-        self.node_ids().into_iter().try_for_each(|id| self.node(id)?.start())?;
+        self.start_nodes(&self.node_ids())?;
         self.router.start()
+    }
+
+    /// Starts these nodes, except those that are running.
+    pub fn start_nodes(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
+        ids.iter().try_for_each(|id| self.node(*id)?.start())
+    }
+
+    pub fn pause_nodes(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
+        ids.iter().try_for_each(|id| self.node(*id)?.pause())
+    }
+
+    /// Kills these nodes one after the other.
+    pub fn kill_nodes(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
+        ids.iter().try_for_each(|id| self.node(*id)?.kill())
+    }
+
+    /// Runs a command of the binary with this ranch's configuration, and returns its output.
+    pub(crate) fn command(&self, args: &[&str]) -> Result<String, HarnessError> {
+        let config = self.config().to_string_lossy();
+        tool::run(&self.binary.to_string_lossy(), &[args, &["--config", &config]].concat())
     }
 
     /// Restarts every node that ended unexpectedly, as a supervisor would.
@@ -151,8 +172,8 @@ impl Ranch {
     pub fn kill_all_nodes(&mut self) -> Result<(), HarnessError> {
         // Pause all nodes first, so that none notices the death of another.
         let ids = self.node_ids();
-        ids.iter().try_for_each(|id| self.node(*id)?.pause())?;
-        ids.iter().try_for_each(|id| self.node(*id)?.kill())
+        self.pause_nodes(&ids)?;
+        self.kill_nodes(&ids)
     }
 
     /// The process of a node.

@@ -87,6 +87,21 @@ impl Outcome {
         identical && self.ineffective.is_empty() && kept
     }
 
+    /// The outcome of a scenario with its own load and checks. `story` is their summary, or what
+    /// has stopped them: a command that fails, or a cluster that does not return, is a finding too.
+    pub(crate) async fn of_story(
+        plan: &Plan,
+        ranch: &mut Ranch,
+        story: Result<String, HarnessError>,
+    ) -> Result<Self, HarnessError> {
+        let (verdict, states) = match story {
+            Ok(summary) => (Verdict::Kept(summary), States::compare(ranch, false).await?),
+            Err(error) => (Verdict::Broken(vec![error.to_string()]), States::default()),
+        };
+        let verdicts = plan.scenario.promises.iter().map(|it| (*it, verdict.clone())).collect();
+        Ok(Self { verdicts, states, logs: ranch.logs(), ..Self::default() })
+    }
+
     /// The verdict on a promise, if the scenario has it.
     fn verdict_mut(&mut self, promise: Promise) -> Option<&mut Verdict> {
         self.verdicts.iter_mut().find(|(it, _)| *it == promise).map(|(_, verdict)| verdict)
@@ -361,18 +376,16 @@ fn judge(
     let recovery = evidence.recovery_times().into_iter().collect();
     let ineffective = evidence.ineffective();
     let unsupported = plan.scenario.unsupported(plan.world);
-    let logs = Vec::new();
     Outcome {
         history,
         faults,
         turns,
         verdicts,
-        calm: None,
         sample,
         recovery,
         states,
         ineffective,
         unsupported,
-        logs,
+        ..Outcome::default()
     }
 }

@@ -118,9 +118,7 @@ async fn a_grant_survives_a_crash_but_ends_with_its_key_and_is_not_restored() {
     let last = ranch.node_config(3).unwrap().listen.unwrap();
     assert_eq!(ping(&mut Client::new(last, Some(&token))).await, 200);
     ranch.kill_all_nodes().unwrap();
-    for id in 1..=3 {
-        ranch.node(id).unwrap().start().unwrap();
-    }
+    ranch.start_nodes(&[1, 2, 3]).unwrap();
     let works = async || {
         let mut client = Client::new(last, Some(&token));
         let ping = r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#;

@@ -6,7 +6,7 @@ use ranch_chaos::{Layout, Ranch};
 use crate::failover::lost_majority::{AT, PHEXT, json_lines, read, run, wait_until_settled, write};
 use crate::failover::{LIMIT, TENANT};
 use crate::support::{
-    assert_refused, cli, kill, launch, refusal, stdout, wait_for_log, wait_until,
+    assert_refused, cli, kill, launch, refusal, start_nodes, stdout, wait_for_log, wait_until,
     wait_until_applied,
 };
 
@@ -26,10 +26,6 @@ async fn prepared() -> (Ranch, String) {
     (ranch, key)
 }
 
-fn start(ranch: &mut Ranch, nodes: &[u32]) {
-    nodes.iter().try_for_each(|id| ranch.node(*id)?.start()).unwrap();
-}
-
 /// Waits until one of the other nodes has stored a time after `after_ms` in this field.
 async fn wait_until_stored(ranch: &Ranch, field: &str, after_ms: i64) {
     let has_stored = |id: &u32| {
@@ -46,14 +42,14 @@ async fn an_idle_majority_still_refuses_after_a_restart() {
     let (mut ranch, key) = prepared().await;
     let planned_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
     ranch.router().kill().unwrap();
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     wait_until_stored(&ranch, "served_ms", planned_ms).await;
     kill(&mut ranch, &OTHERS);
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     ranch.router().start().unwrap();
     write(&ranch, &key, "on the survivor").await;
 
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     wait_for_log(&mut ranch, &[1], "the cluster is split").await;
     // No tenant has written on the other side, so the survivor keeps serving.
     write(&ranch, &key, "still on the survivor").await;
@@ -62,9 +58,9 @@ async fn an_idle_majority_still_refuses_after_a_restart() {
 #[tokio::test]
 async fn a_plan_is_dropped_if_the_lost_nodes_serve_again() {
     let (mut ranch, key) = prepared().await;
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     write(&ranch, &key, "after the plan").await;
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     wait_for_log(&mut ranch, &[1], DROPPED).await;
     wait_until_settled(&ranch, 3).await;
     assert_eq!(read(&ranch, &key).await, "after the plan");
@@ -73,13 +69,13 @@ async fn a_plan_is_dropped_if_the_lost_nodes_serve_again() {
 #[tokio::test]
 async fn a_router_refutes_a_plan_if_the_lost_nodes_have_served_and_failed_again() {
     let (mut ranch, key) = prepared().await;
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     write(&ranch, &key, "after the plan").await;
     ranch.add_tenant("known-to-the-router").await.unwrap();
     kill(&mut ranch, &OTHERS);
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     wait_for_log(&mut ranch, &[1], "ran after the plan was made").await;
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     assert_eq!(read(&ranch, &key).await, "after the plan");
 }
 
@@ -94,9 +90,9 @@ async fn a_cancelled_or_expired_plan_has_no_effect() {
     let mut plan: toml::Table = std::fs::read_to_string(&file).unwrap().parse().unwrap();
     plan["planned_ms"] = (plan["planned_ms"].as_integer().unwrap() - 16 * 60_000).into();
     std::fs::write(&file, plan.to_string()).unwrap();
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     wait_for_log(&mut ranch, &[1], "older than 15 minutes").await;
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     wait_until_settled(&ranch, 3).await;
     assert_eq!(read(&ranch, &key).await, "before");
 }
@@ -104,17 +100,17 @@ async fn a_cancelled_or_expired_plan_has_no_effect() {
 #[tokio::test]
 async fn nodes_that_have_served_since_the_plan_refuse_to_stop() {
     let (mut ranch, key) = prepared().await;
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     write(&ranch, &key, "on the majority").await;
     wait_until_stored(&ranch, "wrote_ms", 0).await;
     kill(&mut ranch, &OTHERS);
     // No process is left that knows of this write.
     ranch.router().kill().unwrap();
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     ranch.router().start().unwrap();
     write(&ranch, &key, "on the survivor").await;
 
-    start(&mut ranch, &OTHERS);
+    start_nodes(&mut ranch, &OTHERS);
     for node in 1..=3 {
         wait_for_log(&mut ranch, &[node], "the cluster is split").await;
     }
@@ -128,7 +124,7 @@ async fn nodes_that_have_served_since_the_plan_refuse_to_stop() {
     let data_dir = ranch.node_config(1).unwrap().data_dir.clone();
     let (aside, file) = (ranch.dir().join("aside"), ranch.dir().join("texts.jsonl"));
     std::fs::rename(data_dir, &aside).unwrap();
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     ranch.router().start().unwrap();
     assert_eq!(read(&ranch, &key).await, "on the majority");
     let export = format!("debug export --dir {} --tenant", aside.display());
@@ -154,17 +150,17 @@ async fn only_silent_and_empty_nodes_count_as_lost() {
     let without_tls = PREPARE.split(' ').chain(["--config", plain.to_str().unwrap()]);
     assert_refused(&cli(&ranch, "", without_tls).await, &["node2 may be running"]);
 
-    OTHERS.iter().try_for_each(|id| ranch.node(*id)?.pause()).unwrap();
+    ranch.pause_nodes(&OTHERS).unwrap();
     assert_refused(&run(&ranch, PREPARE).await, &["node2 may be running"]);
 
     kill(&mut ranch, &OTHERS);
     std::fs::remove_dir_all(&ranch.node_config(2).unwrap().data_dir).unwrap();
-    start(&mut ranch, &[2]);
+    start_nodes(&mut ranch, &[2]);
     wait_for_log(&mut ranch, &[2], "waiting for the other nodes").await;
     for command in [PREPARE, "recover --name node1 --yes --lost node3"] {
         assert_refused(&run(&ranch, command).await, &["node2 runs without data", "--lost node"]);
     }
     stdout(&run(&ranch, "recover --name node1 --yes --lost node2,node3").await);
-    start(&mut ranch, &[1]);
+    start_nodes(&mut ranch, &[1]);
     write(&ranch, &key, "on the survivor").await;
 }

@@ -171,9 +171,7 @@ async fn waiting_nodes_forget_their_cluster_and_found_one_with_a_new_machine() {
     for dir in [home(&ranch, 1).join("data"), home(&ranch, 2).join("data"), home(&ranch, 3)] {
         fs::remove_dir_all(dir).unwrap();
     }
-    for id in 1..=3 {
-        ranch.node(id).unwrap().start().unwrap();
-    }
+    ranch.start_nodes(&[1, 2, 3]).unwrap();
     wait_for_log(&mut ranch, &[1], "waiting for the other nodes of ranch.toml to answer").await;
     for id in 1..=3 {
         wait_for_log(&mut ranch, &[id], "run `ranch node forget-cluster").await;
@@ -193,9 +191,7 @@ async fn nodes_say_whether_their_keys_or_their_data_are_missing() {
     }
     // Pods have no records.
     fs::remove_dir_all(ranch.config().with_file_name("memberships")).unwrap();
-    for id in 1..=3 {
-        ranch.node(id).unwrap().start().unwrap();
-    }
+    ranch.start_nodes(&[1, 2, 3]).unwrap();
     wait_for_log(&mut ranch, &[1], "node2 does not admit this node: it has a cluster's").await;
 
     // A new cluster in new paths, in which only the third machine has a new key.

@@ -121,9 +121,14 @@ pub async fn start_and_wait(ranch: &mut Ranch) {
     ranch.wait_ready().await.expect("every shard has a leader");
 }
 
+/// Starts these nodes, without waiting for them.
+pub fn start_nodes(ranch: &mut Ranch, nodes: &[u32]) {
+    ranch.start_nodes(nodes).unwrap();
+}
+
 /// Kills these nodes one after the other.
 pub fn kill(ranch: &mut Ranch, nodes: &[u32]) {
-    nodes.iter().try_for_each(|id| ranch.node(*id)?.kill()).unwrap();
+    ranch.kill_nodes(nodes).unwrap();
 }
 
 /// The addresses of the embedded routers, followed by the stand-alone router's.

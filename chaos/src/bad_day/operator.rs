@@ -13,7 +13,6 @@ use crate::disaster::parse;
 use crate::error::HarnessError;
 use crate::nemesis::RECOVERY_WAIT;
 use crate::ranch::{ADMIN_KEY, Ranch};
-use crate::tool;
 use crate::wait::until;
 
 const PHEXT: &str = "diary";
@@ -46,14 +45,6 @@ impl Operator {
         let (settled, ledger) = (ranch.cluster().await?, Ledger::default());
         let replicas = replicas as usize;
         Ok(Self { ranch, ledger, keys, settled, replicas, last_write: 0, backups })
-    }
-
-    pub(super) fn start(&mut self, nodes: &[u32]) -> Result<(), HarnessError> {
-        nodes.iter().try_for_each(|id| self.ranch.node(*id)?.start())
-    }
-
-    pub(super) fn kill(&mut self, nodes: &[u32]) -> Result<(), HarnessError> {
-        nodes.iter().try_for_each(|id| self.ranch.node(*id)?.kill())
     }
 
     /// Waits until all members run and have their replicas.
@@ -184,9 +175,8 @@ impl Operator {
     }
 
     fn admin(&self, args: &[&str]) -> Result<String, HarnessError> {
-        let (url, config) = (self.ranch.url(), self.ranch.config().to_string_lossy());
-        let args = [args, &["--url", &url, "--config", &config, "--admin-key", ADMIN_KEY]];
-        tool::run(&self.ranch.binary().to_string_lossy(), &args.concat())
+        self.ranch
+            .command(&[args, &["--url", &self.ranch.url(), "--admin-key", ADMIN_KEY]].concat())
     }
 }
 

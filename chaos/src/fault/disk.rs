@@ -256,7 +256,7 @@ fn cut_power(
 ) -> Result<DiskFault, HarnessError> {
     // A node that is still recovering from another fault would have nothing to lose.
     ranch.revive()?;
-    nodes.iter().try_for_each(|node| ranch.node(*node)?.pause())?;
+    ranch.pause_nodes(nodes)?;
     for mount in mounts {
         // One process writes the file and cuts the power, because the kernel may flush unsynced
         // data at any moment.

@@ -26,7 +26,7 @@ impl DownNodes {
         let sudden = matches!(spec.kind, FaultKind::Kill | FaultKind::LostDisk);
         if sudden && nodes.len() > 1 {
             // Pause all nodes first, so that none notices the death of another.
-            nodes.iter().try_for_each(|node| ranch.node(*node)?.pause())?;
+            ranch.pause_nodes(nodes)?;
         }
         for &node in nodes {
             match spec.kind {

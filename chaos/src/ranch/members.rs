@@ -87,7 +87,7 @@ impl Ranch {
     /// # Errors
     /// When one of them keeps running, or exits in a way that makes a service manager restart it.
     pub async fn return_lost_nodes(&mut self, ids: &[u32]) -> Result<(), HarnessError> {
-        ids.iter().try_for_each(|id| self.node(*id)?.start())?;
+        self.start_nodes(ids)?;
         for id in ids {
             let status = self.node(*id)?.wait_exit(START_LIMIT).await?;
             if status.code() != Some(HAS_LEFT) {
