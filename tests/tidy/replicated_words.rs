@@ -15,8 +15,8 @@ const STATE_MACHINES: [&str; 7] = [
     "proto/src/child_key.rs",
     "proto/src/grant.rs",
 ];
-/// What precedes a text that stays in this process: a label for an error, a test or a lint.
-const LABELS: [&str; 4] = ["what: \"", "reached(\"", "reason = \"", "tracing::"];
+/// What precedes a text that stays in this process: a label for an error, a check or a lint.
+const LABELS: [&str; 5] = ["assert!(", "what: \"", "reached(\"", "reason = \"", "tracing::"];
 /// The files that may ask for a refusal's words: for old cluster versions, and in place of a node.
 const WITH_WORDS: [&str; 2] = ["compat/meta.rs", "meta/in_memory.rs"];
 

@@ -1,5 +1,5 @@
-//! Rules of the cluster metadata that earlier cluster versions lacked. All of them hold in a cluster
-//! that is served. They matter to old log entries, and while an old cluster waits for its upgrade.
+//! Rules of the cluster metadata that earlier cluster versions lacked. All of them hold in a served
+//! cluster. They matter to old log entries, and while an old cluster waits for its upgrade.
 
 use crate::directory::Directory;
 use crate::versions::Feature;

@@ -178,12 +178,22 @@ fn keys_and_choices_that_allow_nothing_are_refused() {
 
 /// Presents the token number `presented`, and stores the next number as both new tokens.
 fn renew(directory: &mut Directory, presented: u8, now_ms: u64) -> Result<KeyRecord, GrantError> {
+    renew_with(&now_ms.to_be_bytes(), directory, presented, now_ms)
+}
+
+/// An empty seed gives no grace period.
+fn renew_with(
+    seed: &[u8],
+    directory: &mut Directory,
+    presented: u8,
+    now_ms: u64,
+) -> Result<KeyRecord, GrantError> {
     let request = RenewGrant {
         id: ID.to_vec().into(),
         presented_hash: vec![presented; 32].into(),
         refresh_hash: vec![presented + 1; 32].into(),
         access_hash: vec![presented + 1; 32].into(),
-        seed: now_ms.to_be_bytes().to_vec().into(),
+        seed: seed.to_vec().into(),
     };
     let key = grant::renew(directory, &request, now_ms)?;
     put(directory, Entity::Grant(key.clone()));
@@ -242,9 +252,7 @@ fn refreshes_change_nothing_during_the_grace_period_and_do_not_extend_it() {
 
 #[test]
 fn a_refresh_without_a_seed_has_no_grace_period() {
-    let (id, hash) = (ID.to_vec().into(), vec![CODE + 2; 32].into());
-    let without_seed = RenewGrant { id, presented_hash: hash, ..RenewGrant::default() };
-    let key = grant::renew(&refreshed().0, &without_seed, NOW_MS).unwrap();
+    let key = renew_with(b"", &mut refreshed().0, CODE + 2, NOW_MS).unwrap();
     assert_eq!(key.grant.unwrap().grace, None);
 }
 
@@ -274,6 +282,8 @@ fn nothing_outlives_the_parent() {
 #[test]
 fn renewals_have_a_limited_rate_which_does_not_delay_a_revocation() {
     let mut directory = with_code(None);
+    let renew =
+        |directory: &mut _, presented, now_ms| renew_with(b"", directory, presented, now_ms);
     let last = CODE + grant::RENEWAL_BURST as u8;
     for presented in CODE..last {
         renew(&mut directory, presented, NOW_MS).unwrap();

@@ -20,5 +20,5 @@ fn words(number: u32) -> String {
 #[test]
 fn the_refusals_of_0_8_0_keep_their_words() {
     let all: Vec<_> = (1..=119).map(words).collect();
-    assert_eq!(xxh3_64(all.join("\n").as_bytes()), 0, "{all:#?}");
+    assert_eq!(xxh3_64(all.join("\n").as_bytes()), 0xf144_6fff_38c0_41bb, "{all:#?}");
 }
