@@ -11,25 +11,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(descriptors, bare.encode_to_vec())?;
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
+    // `src/command/wire.rs` encodes and decodes this message.
+    config.extern_path(".ranch.v1.Command", "crate::Command");
     // These fields are large and rarely set. Unboxed, they would enlarge the messages of every
     // write.
-    for field in ["move_step", "range", "stage", "commit", "trial", "vectors", "totals", "job_step"]
-    {
-        config.boxed(format!(".ranch.v1.Command.{field}"));
-    }
     config.boxed(".ranch.v1.CommandResult.range").boxed(".ranch.v1.Request.body.meta");
-    config.boxed(".ranch.v1.Command.drop_copies").boxed(".ranch.v1.RangeProgress.erasure");
+    config.boxed(".ranch.v1.RangeProgress.erasure");
     config.boxed(".ranch.v1.Reply.body.meta").boxed(".ranch.v1.StepPlan.action.long_op");
     // These fields are rarely set. Unboxed, they would enlarge every operation and change.
-    config.boxed(".ranch.v1.Command.ancestors").boxed(".ranch.v1.ChangeDetails.ancestors");
+    config.boxed(".ranch.v1.ChangeDetails.ancestors");
     config.boxed(".ranch.v1.Operation.ancestors");
     config.boxed(".ranch.v1.Op.undone").boxed(".ranch.v1.ChangeDetails.undone");
     config.boxed(".ranch.v1.Op.origin").boxed(".ranch.v1.ChangeDetails.origin");
     config.boxed(".ranch.v1.Op.folder_move").boxed(".ranch.v1.ChangeDetails.folder_move");
-    config.boxed(".ranch.v1.Command.add_parts").boxed(".ranch.v1.CommandResult.upload");
+    config.boxed(".ranch.v1.CommandResult.upload");
     config.boxed(".ranch.v1.Op.uploaded").boxed(".ranch.v1.ReadReply.kind.version");
-    config.boxed(".ranch.v1.Command.order").boxed(".ranch.v1.CommandResult.overtaken");
-    config.boxed(".ranch.v1.Command.cancel").boxed(".ranch.v1.RangeProgress.operation");
+    config.boxed(".ranch.v1.CommandResult.overtaken");
+    config.boxed(".ranch.v1.RangeProgress.operation");
     config.boxed(".ranch.v1.Reply.body.status").boxed(".ranch.v1.Reply.body.gossip");
     // Every process keeps all keys in memory, and few of them have a parent.
     config.boxed(".ranch.v1.KeyRecord.grant").boxed(".ranch.v1.KeyRecord.parent");

@@ -1,14 +1,16 @@
 //! What only the keys, log entries and clusters of earlier releases need.
 //!
-//! Stored coordinates, patterns, prefixes and scopes keep the meaning that their version gave them,
-//! so this code must never change it. Tidy rejects checks for old features elsewhere.
+//! Stored commands, coordinates, patterns, prefixes and scopes keep the meaning that their version
+//! gave them, so this code must never change it. Tidy rejects checks for old features elsewhere.
 
+mod command;
 mod coordinate;
 mod pattern;
 mod prefix;
 mod rules;
 mod scope;
 
+pub(crate) use command::drop_copies;
 pub(crate) use pattern::OldPattern;
 pub(crate) use prefix::OldPrefix;
 

@@ -1,9 +1,9 @@
 //! Which commands are too large for one log entry's time, and so run as jobs.
 
-use crate::CommandKind;
 use crate::limit::Limit;
-use crate::schema::{Command, op, range_op};
+use crate::schema::{op, range_op};
 use crate::sizes::INLINE_MAX;
+use crate::{Command, CommandKind};
 
 /// The work of one step, in the unit of the store's meter: about three milliseconds.
 const STEP_WORK: u64 = 3 << 20;
@@ -34,21 +34,21 @@ impl Command {
     /// Whether the command deletes expired scrolls.
     #[must_use]
     pub fn is_expiry(&self) -> bool {
-        self.ops.first().is_some_and(|op| op.kind() == op::Kind::Expire)
+        self.ops().first().is_some_and(|op| op.kind() == op::Kind::Expire)
     }
 
     /// The account that pays for the versions that the command replaces; 0 if it has none.
     #[must_use]
     pub fn undo_account(&self) -> u64 {
-        self.ancestors.as_ref().map_or(0, |ancestors| ancestors.undo_account)
+        self.author.ancestors.as_ref().map_or(0, |ancestors| ancestors.undo_account)
     }
 
     /// Whether the leader should set `begins_job`, if the cluster version allows it.
     #[must_use]
     pub fn needs_job(&self) -> bool {
         let are_many = |ops: usize| ops > 1 && ops as u64 * CHANGE_WORK > step_work();
-        match self.kind() {
-            CommandKind::Ops(ops) => are_many(ops.len()),
+        match &self.kind {
+            CommandKind::Ops(list) => are_many(list.ops.len()),
             CommandKind::Commit(commit) if commit.write.is_none() => {
                 are_many(commit.operations as usize) || commit.length > 2 * step_text_bytes()
             }

@@ -10,7 +10,7 @@ mod attempt;
 pub mod backup;
 pub mod calls;
 pub mod child_key;
-mod command;
+pub mod command;
 mod compat;
 pub mod coordinate;
 pub mod directory;
@@ -49,7 +49,7 @@ pub mod timeline;
 pub mod turns;
 pub mod versions;
 
-pub use command::{CommandKind, LeaderDecisions};
+pub use command::{Command, CommandKind};
 pub use coordinate::Coordinate;
 pub use directory::Directory;
 pub use ids::{GroupId, NodeId, ReplicaId, RequestId};

@@ -10,11 +10,12 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Command;
 
     /// Each read and write moves these values dozens of times. Box large fields in `build.rs`.
     #[test]
     fn frequent_messages_are_small() {
         let sizes = [size_of::<Command>(), size_of::<Request>(), size_of::<Reply>()];
-        assert!(sizes[0] <= 440 && sizes[1] <= 624 && sizes[2] <= 336, "{sizes:?}");
+        assert!(sizes[0] <= 344 && sizes[1] <= 528 && sizes[2] <= 336, "{sizes:?}");
     }
 }

@@ -6,13 +6,13 @@
 
 use bytes::Bytes;
 
-use crate::CommandKind;
 use crate::coordinate::Coordinate;
 use crate::pattern::Pattern;
 use crate::rename::Rename;
 use crate::schema::{
-    Command, HeldSpans, Op, RangeOp, ReadRequest, ScopeRule, held_spans, range_op, read_request,
+    HeldSpans, Op, RangeOp, ReadRequest, ScopeRule, held_spans, range_op, read_request,
 };
+use crate::{Command, CommandKind};
 
 /// Maximum bytes of the addresses in spans. Beyond it, only their beginnings are kept.
 const SCROLLS_BYTES_MAX: usize = 64 << 10;
@@ -44,11 +44,11 @@ impl Spans {
 
     #[must_use]
     pub fn of_command(command: &Command) -> Self {
-        match command.kind() {
+        match &command.kind {
             // The restore of a backup drops the whole history.
-            _ if command.restoring => Self::all(),
-            CommandKind::Ops(ops) => Self::of_ops(ops),
-            CommandKind::Trial(trial) => Self::of_ops(&trial.ops),
+            _ if command.policy.restoring => Self::all(),
+            CommandKind::Ops(list) => Self::of_ops(&list.ops),
+            CommandKind::Trial { trial, .. } => Self::of_ops(&trial.ops),
             CommandKind::Range(range) => Self::of_range(range),
             CommandKind::Commit(commit) => match &commit.write {
                 Some(write) => Self::of_ops([write]),
@@ -60,7 +60,7 @@ impl Spans {
             | CommandKind::JobStep(_)
             | CommandKind::PrepareChanges
             | CommandKind::DropCopies(_)
-            | CommandKind::ExpireHistory
+            | CommandKind::ExpireHistory { .. }
             | CommandKind::Vectors(_)
             | CommandKind::Stage(_)
             | CommandKind::AddParts(_) => Self::default(),

@@ -12,9 +12,10 @@ use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::ids::RequestId;
-use crate::schema::{Command, HeldSpans, Op, StageCommit, StagePart, TenantGeneration};
+use crate::command::{OPS_FIELD, Tenure};
+use crate::schema::{HeldSpans, Op, StageCommit, StagePart};
 use crate::spans::Spans;
+use crate::{Command, CommandKind};
 
 /// Maximum size of a command that is not staged, in bytes. A log entry with two such commands does
 /// not exceed 1 MiB.
@@ -27,8 +28,7 @@ pub const STAGE_PIECE_BYTES: usize = COMMAND_BYTES_MAX - 1024;
 pub const STAGED_BYTES_MAX: u64 = 80 << 20;
 /// Maximum number of parts of a staged command.
 pub const STAGE_PARTS_MAX: u32 = STAGED_BYTES_MAX.div_ceil(STAGE_PIECE_BYTES as u64) as u32;
-/// The numbers of the fields `Command.ops` and `Op.text`.
-pub const OPS_FIELD: u32 = 3;
+/// The number of the field `Op.text`.
 pub const TEXT_FIELD: u32 = 4;
 
 /// A command that is split into parts.
@@ -36,7 +36,7 @@ pub const TEXT_FIELD: u32 = 4;
 pub struct CommandParts {
     request_id: Bytes,
     tenant: String,
-    generation: Option<TenantGeneration>,
+    tenure: Tenure,
     /// The encoded command, in which large texts are segments of their own.
     segments: Vec<Bytes>,
     length: usize,
@@ -50,8 +50,9 @@ impl CommandParts {
     #[must_use]
     pub fn new(command: Command) -> Self {
         let (request_id, tenant) = (command.request_id.clone(), command.tenant.clone());
-        let (generation, operations) = (command.generation, command.ops.len() as u32);
-        let spans = Spans::of_ops(&command.ops).to_wire();
+        let tenure = Tenure { generation: command.tenure.generation, ..Tenure::default() };
+        let operations = command.ops().len() as u32;
+        let spans = Spans::of_ops(command.ops()).to_wire();
         let segments = encode(command);
         let mut hasher = Xxh3::new();
         for segment in &segments {
@@ -59,7 +60,7 @@ impl CommandParts {
         }
         let hash = Bytes::copy_from_slice(&hasher.digest128().to_be_bytes());
         let length = segments.iter().map(Bytes::len).sum();
-        Self { request_id, tenant, generation, segments, length, hash, operations, spans }
+        Self { request_id, tenant, tenure, segments, length, hash, operations, spans }
     }
 
     /// The number of parts.
@@ -86,13 +87,8 @@ impl CommandParts {
             bytes: self.bytes_of(part),
             ..StagePart::default()
         };
-        Command {
-            request_id: RequestId::random_bytes(),
-            tenant: self.tenant.clone(),
-            generation: self.generation,
-            stage: Some(Box::new(stage)),
-            ..Command::default()
-        }
+        let kind = CommandKind::Stage(Box::new(stage));
+        Command { tenure: self.tenure, ..Command::request(&self.tenant, kind) }
     }
 
     fn bytes_of(&self, part: u32) -> Bytes {
@@ -123,8 +119,8 @@ impl CommandParts {
         Command {
             request_id: self.request_id.clone(),
             tenant: self.tenant.clone(),
-            generation: self.generation,
-            commit: Some(Box::new(commit)),
+            tenure: self.tenure,
+            kind: CommandKind::Commit(Box::new(commit)),
             ..Command::default()
         }
     }
@@ -140,7 +136,7 @@ fn encode(mut command: Command) -> Vec<Bytes> {
     let (request_id, tenant) = (take(&mut command.request_id), take(&mut command.tenant));
     let mut out = Command { request_id, tenant, ..Command::default() }.encode_to_vec();
     let mut segments = Vec::new();
-    for mut op in take(&mut command.ops) {
+    for mut op in command.take_ops() {
         begin_field(OPS_FIELD, op.encoded_len(), &mut out);
         if op.text.len() >= STAGE_PIECE_BYTES {
             let (phext, coordinate) = (take(&mut op.phext), take(&mut op.coordinate));
@@ -166,13 +162,7 @@ mod tests {
         let text = vec![b'x'; bytes].into();
         let op = Op { kind: 2, phext: "p".into(), text, if_revision: Some(0), ..Op::default() };
         let request_id = Bytes::from_static(&[7; 16]);
-        Command {
-            request_id,
-            tenant: "t".repeat(63),
-            ops: vec![op],
-            independent: true,
-            ..Command::default()
-        }
+        Command { request_id, ..Command::independent("t".repeat(63), vec![op]) }
     }
 
     #[test]
@@ -183,12 +173,12 @@ mod tests {
             for part in 0..cut.parts() {
                 let staged = cut.part(part);
                 assert!(staged.encoded_len() <= COMMAND_BYTES_MAX);
-                let stage = staged.stage.unwrap();
+                let CommandKind::Stage(stage) = staged.kind else { panic!("not a part") };
                 assert_eq!((stage.part, stage.parts), (part, cut.parts()));
                 whole.extend_from_slice(&stage.bytes);
             }
             assert_eq!(whole, command(bytes).encode_to_vec());
-            let commit = cut.commit().commit.unwrap();
+            let CommandKind::Commit(commit) = cut.commit().kind else { panic!("not a commit") };
             assert_eq!(commit.length, whole.len() as u64);
             assert_eq!(commit.hash, xxh3_128(&whole).to_be_bytes().to_vec());
         }

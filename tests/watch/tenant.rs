@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
+use ranch_proto::command::{OpList, Policy};
 use ranch_proto::schema::{
-    ChangesReply, Command, GetVersion, ListChanges, LogId, Op, OpResult, OpStatus, Restored,
-    RestoredTotals, ScopeRule, ShardEntry, TenantGeneration, entry::Payload, get_version::At,
-    op::Kind,
+    ChangesReply, GetVersion, ListChanges, LogId, Op, OpResult, OpStatus, Restored, RestoredTotals,
+    ScopeRule, ShardEntry, entry::Payload, get_version::At, op::Kind,
 };
 use ranch_proto::versions::FORMATS;
-use ranch_proto::{Coordinate, GroupId, RequestId};
+use ranch_proto::{Command, CommandKind, Coordinate, GroupId};
 use ranch_raft::Entry;
 use ranch_store::{ApplyResult, ShardReader, StateMachine, StateOptions, StateStore};
 
@@ -96,12 +96,12 @@ impl Tenant {
         let (mut state, mut last) = (self.state_at(u64::MAX), self.revision());
         let text = format!("{};", self.next_index);
         let op = |&(kind, path)| op(kind, path, if kind == Kind::Delete { "" } else { &text });
-        let results = self.run(Command {
-            ops: changes.iter().map(op).collect(),
+        let policy = Policy {
             quota_bytes: (history == History::Little).then_some(SMALL_QUOTA),
             drop_history: history == History::Nothing,
-            ..self.command(false)
-        });
+            ..Policy::default()
+        };
+        let results = self.run(CommandKind::ops(changes.iter().map(op).collect(), false), policy);
         for (&(kind, path), OpResult { revision, .. }) in changes.iter().zip(results) {
             // The deletion of a scroll that does not exist is no change.
             if revision <= last {
@@ -121,7 +121,7 @@ impl Tenant {
 
     /// Purges the tenant. A new one gets its id.
     pub fn purge(&mut self) {
-        self.run(self.command(true));
+        self.run(CommandKind::Purge, Policy::default());
         self.generation += 1;
         self.events.push((self.last_used() + 1, Event::Replace(State::new())));
     }
@@ -132,10 +132,11 @@ impl Tenant {
             restored: Some(Restored { revision: *revision, created_ms: 1, modified_ms: 1 }),
             ..op(Kind::Write, path, text)
         });
-        self.run(Command { ops: ops.collect(), restoring: true, ..self.command(false) });
+        let restoring = Policy { restoring: true, ..Policy::default() };
+        self.run(CommandKind::ops(ops.collect(), false), restoring);
         let revision = self.last_used() + RESTORE_GAP;
         let totals = Some(Box::new(RestoredTotals { revision, last_write_ms: 1 }));
-        self.run(Command { totals, restoring: true, ..self.command(false) });
+        self.run(CommandKind::Ops(OpList { totals, ..OpList::default() }), restoring);
         self.events.push((revision, Event::Replace(backup.clone())));
     }
 
@@ -143,16 +144,9 @@ impl Tenant {
         self.events.last().map_or(0, |(revision, _)| *revision)
     }
 
-    fn command(&self, purge: bool) -> Command {
-        Command {
-            request_id: RequestId::random().0.to_vec().into(),
-            tenant: TENANT.to_owned(),
-            generation: Some(TenantGeneration { number: self.generation, purge }),
-            ..Command::default()
-        }
-    }
-
-    fn run(&mut self, command: Command) -> Vec<OpResult> {
+    fn run(&mut self, kind: CommandKind, policy: Policy) -> Vec<OpResult> {
+        let command =
+            Command { policy, ..Command::request(TENANT, kind).for_generation(self.generation) };
         let index = self.next_index;
         self.next_index += 1;
         let entry = ShardEntry {

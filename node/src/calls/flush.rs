@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_proto::schema::{Command, PendingCalls, Request, TenantCalls, Usage, request};
-use ranch_proto::{GroupId, NodeId, ShardError};
+use ranch_proto::schema::{PendingCalls, Request, TenantCalls, Usage, request};
+use ranch_proto::{Command, CommandKind, GroupId, NodeId, ShardError};
 
 use super::{CallCounters, ShardCounters, counts_today, now_ms};
 use crate::cluster::Cluster;
@@ -129,7 +129,7 @@ impl CallFlusher {
         }
         let (mut some_written, mut moving) = (false, Vec::new());
         for chunk in calls.chunks(TENANTS_MAX) {
-            let command = Command::calls(chunk.to_vec());
+            let command = Command::upkeep("", CommandKind::Calls(chunk.to_vec()));
             let refused = shard.propose(command, 1, None).await.map_err(|error| match error {
                 // Some counts are written, so report an unknown outcome: the caller must not write
                 // them again.

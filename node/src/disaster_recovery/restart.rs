@@ -8,8 +8,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use ranch_groups::{GroupCore, ShardGroup};
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{Command, RecoveryRequest, ShardEntry, SurveyRequest};
-use ranch_proto::{GroupId, NodeId};
+use ranch_proto::schema::{RecoveryRequest, ShardEntry, SurveyRequest};
+use ranch_proto::{Command, CommandKind, GroupId, NodeId};
 use ranch_store::ReadError;
 use tokio::time::Interval;
 
@@ -143,7 +143,9 @@ fn generations(
 
 /// Builds the log entries that advance the tenants' revisions past those of the lost entries.
 fn entries(tenants: BTreeMap<String, u64>, version: u32) -> Vec<Bytes> {
-    let command = |(tenant, number)| Command::skip_revisions(tenant, number);
+    let command = |(tenant, number)| {
+        Command::upkeep(tenant, CommandKind::SkipRevisions).for_generation(number)
+    };
     let commands: Vec<Command> = tenants.into_iter().map(command).collect();
     let mut entry = ShardEntry::default();
     (entry.version, entry.stamp_ms) = (version, now_ms());

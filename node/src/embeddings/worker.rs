@@ -12,8 +12,8 @@ use std::time::Duration;
 use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::{Directory, Freshness, TenantKind};
-use ranch_proto::schema::{Command, OpStatus, StoreVectors, TenantRecord};
-use ranch_proto::{GroupId, ShardError};
+use ranch_proto::schema::{OpStatus, StoreVectors, TenantRecord};
+use ranch_proto::{Command, CommandKind, GroupId, ShardError};
 use ranch_store::{
     MetaFeed, ReadError, ShardVectors, VectorLag, VectorOptions, VectorPass, VectorRules,
 };
@@ -303,7 +303,7 @@ impl Job {
         }
         // The model must not work for vectors that no disk has room for.
         embedder.shortages.admit(self.group(), || false)?;
-        let probe = Command::vectors(tenant, StoreVectors::default());
+        let probe = Command::request(tenant, CommandKind::Vectors(Box::default()));
         drop(embedder.shortages.shares.admit(&self.shard, &probe)?);
         let (model, passages_max) = (endpoint.model, self.passages_max);
         let inputs_max = endpoint.config.batch_size as usize;
@@ -368,10 +368,9 @@ impl Job {
         let tenant =
             TenantRef { generation: self.generation, ..TenantRef::current(group, &self.tenant) };
         let admission = admit(&embedder.feed.directory().read(), tenant)?;
-        let command = Command {
-            arrived: Some(admission.arrived).filter(|arrived| *arrived > 0),
-            ..Command::vectors(&self.tenant, vectors).for_generation(admission.generation)
-        };
+        let command = Command::request(&self.tenant, CommandKind::Vectors(Box::new(vectors)));
+        let mut command = command.for_generation(admission.generation);
+        command.tenure.arrived = Some(admission.arrived).filter(|arrived| *arrived > 0);
         let result = self.shard.propose(command, admission.weight, None).await?;
         match &result.results[..] {
             [only] if only.status() == OpStatus::OpOk => Ok(()),

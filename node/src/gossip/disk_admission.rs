@@ -12,12 +12,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use prost::Message as _;
-use ranch_proto::CommandKind;
 use ranch_proto::schema::meta_command::Action;
-use ranch_proto::schema::{
-    AppendRequest, Command, DiskStatus, Gossip, Op, op, patch_tenant, range_op,
-};
-use ranch_proto::{GroupId, NodeId, ShardError};
+use ranch_proto::schema::{AppendRequest, DiskStatus, Gossip, Op, op, patch_tenant, range_op};
+use ranch_proto::{Command, CommandKind, GroupId, NodeId, ShardError};
 use ranch_raft::log::LogStore;
 use ranch_store::StateStore;
 
@@ -278,13 +275,13 @@ pub(crate) fn frees_space(command: &Command) -> bool {
         op::Kind::Write => op.text.is_empty() && !op.is_file(),
         _ => false,
     };
-    match command.kind() {
+    match &command.kind {
         CommandKind::Purge | CommandKind::Cancel(_) => true,
         CommandKind::AddParts(add) => add.abandons,
         CommandKind::Range(range) => {
             matches!(range.kind(), range_op::Kind::Delete | range_op::Kind::EraseHistory)
         }
-        CommandKind::Ops(ops) => !ops.is_empty() && ops.iter().all(removes),
+        CommandKind::Ops(list) => !list.ops.is_empty() && list.ops.iter().all(removes),
         _ => false,
     }
 }
@@ -331,17 +328,12 @@ mod tests {
 
     #[test]
     fn only_removals_free_space() {
-        let command = |kinds: &[op::Kind]| Command {
-            ops: kinds
-                .iter()
-                .map(|kind| Op {
-                    kind: (*kind).into(),
-                    text: if *kind == op::Kind::Append { "x".into() } else { bytes::Bytes::new() },
-                    ..Op::default()
-                })
-                .collect(),
-            ..Command::default()
+        let op = |&kind: &op::Kind| Op {
+            kind: kind.into(),
+            text: if kind == op::Kind::Append { "x".into() } else { bytes::Bytes::new() },
+            ..Op::default()
         };
+        let command = |kinds: &[op::Kind]| Command::atomic("t", kinds.iter().map(op).collect());
         assert!(frees_space(&command(&[op::Kind::Delete, op::Kind::Write])));
         assert!(!frees_space(&command(&[op::Kind::Delete, op::Kind::Append])));
         assert!(!frees_space(&command(&[])));

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use prost::Message as _;
 use ranch_groups::ShardGroup;
-use ranch_proto::schema::{Command, DiskUser, op, range_op};
+use ranch_proto::schema::{DiskUser, op, range_op};
 use ranch_proto::stage::STAGED_BYTES_MAX;
-use ranch_proto::{CommandKind, NodeId, ShardError};
+use ranch_proto::{Command, CommandKind, NodeId, ShardError};
 
 use crate::cluster::Cluster;
 use crate::gossip::disk_admission::{AMPLE_BYTES, DiskAdmission, frees_space};
@@ -215,7 +215,7 @@ fn margin(size: u64, reserve: u64) -> u64 {
 
 /// Estimates the bytes that a command of a tenant with this size writes.
 fn written_bytes(command: &Command, size: u64) -> u64 {
-    match command.kind() {
+    match &command.kind {
         CommandKind::Commit(commit) => commit.length.min(STAGED_BYTES_MAX),
         CommandKind::Range(range) if range.kind() == range_op::Kind::Copy && !range.dry_run => {
             size.min(u64::from(range.limit) * COPIED_BYTES_MAX)
@@ -227,7 +227,7 @@ fn written_bytes(command: &Command, size: u64) -> u64 {
 /// The size of the write whose first part a command has. A write that is refused halfway leaves
 /// parts that its retry cannot use.
 fn announced_bytes(command: &Command) -> u64 {
-    let length = match command.kind() {
+    let length = match &command.kind {
         CommandKind::Stage(stage) if stage.part == 0 => stage.length,
         CommandKind::AddParts(add)
             if add.offset == 0 && !add.is_resumable && !add.parts.is_empty() =>
@@ -241,9 +241,9 @@ fn announced_bytes(command: &Command) -> u64 {
 
 /// Whether a command that frees space deletes scrolls at a client's request.
 fn is_deletion(command: &Command) -> bool {
-    match command.kind() {
+    match &command.kind {
         CommandKind::Range(range) => range.kind() == range_op::Kind::Delete,
-        CommandKind::Ops(ops) => ops.iter().all(|op| op.kind() != op::Kind::Expire),
+        CommandKind::Ops(list) => list.ops.iter().all(|op| op.kind() != op::Kind::Expire),
         _ => false,
     }
 }

@@ -10,8 +10,7 @@ use std::time::Duration;
 use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::TenantKind;
-use ranch_proto::schema::Command;
-use ranch_proto::{Directory, GroupId, ReplicaId, ShardError};
+use ranch_proto::{Command, Directory, GroupId, ReplicaId, ShardError};
 use ranch_store::{LeaderTime, MetaFeed, ReadError, ShardReader};
 
 use crate::calls::now_ms;

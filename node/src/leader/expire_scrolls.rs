@@ -11,8 +11,8 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ranch_groups::ShardGroup;
 use ranch_platform::host;
-use ranch_proto::schema::{Command, TenantRecord};
-use ranch_proto::{GroupId, ShardError};
+use ranch_proto::schema::TenantRecord;
+use ranch_proto::{Command, GroupId, ShardError};
 use ranch_store::{DueTenant, MetaFeed, is_postponed};
 use tokio::task::{AbortHandle, JoinSet};
 

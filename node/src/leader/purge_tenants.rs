@@ -9,9 +9,9 @@ use futures_util::future::join_all;
 use ranch_groups::MetaGroup;
 use ranch_proto::directory::TenantKind;
 use ranch_proto::schema::{
-    Command, Request, TenantPurged, TenantRecord, meta_command::Action, reply, request,
+    Request, TenantPurged, TenantRecord, meta_command::Action, reply, request,
 };
-use ranch_proto::{GroupId, ShardError};
+use ranch_proto::{Command, GroupId, ShardError};
 
 use crate::cluster::Cluster;
 use crate::disaster_recovery::gate::RecoveryGate;

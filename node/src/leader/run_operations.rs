@@ -12,8 +12,8 @@ use bytes::Bytes;
 use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::Directory;
-use ranch_proto::schema::{CancelOperation, Command, ListOperations, TenantOperation};
-use ranch_proto::{GroupId, RequestId, ShardError};
+use ranch_proto::schema::{CancelOperation, ListOperations, TenantOperation};
+use ranch_proto::{Command, CommandKind, GroupId, RequestId, ShardError};
 use ranch_store::{MetaFeed, OperationId};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -78,7 +78,7 @@ async fn run(
         };
         if has_lost_access(&feed.directory().read(), &command) {
             let cancel = CancelOperation { id: Bytes::copy_from_slice(&id), only_own: false };
-            command = Command { range: None, cancel: Some(Box::new(cancel)), ..command };
+            command.kind = CommandKind::Cancel(Box::new(cancel));
         }
         match client.execute(group, command).await {
             Ok(result) if result.range.is_some() => {
@@ -95,7 +95,7 @@ async fn run(
 /// this node does not know yet counts as valid.
 fn has_lost_access(directory: &Directory, command: &Command) -> bool {
     let keys = directory.all_keys_of(&command.tenant).chain(directory.all_keys_of(""));
-    let keys: Vec<_> = keys.filter(|key| key.key_id == command.key_id).collect();
+    let keys: Vec<_> = keys.filter(|key| key.key_id == command.author.key_id).collect();
     directory.tenants.get(&command.tenant).is_some_and(|tenant| !tenant.enabled)
         || (!keys.is_empty() && !keys.iter().any(|key| key.is_valid_at(now_ms())))
 }

@@ -40,10 +40,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ranch_groups::ShardGroup;
 use ranch_proto::schema::{
-    Command, HashTenantRows, MoveProgress, MoveStep, TenantGeneration, TenantMove, move_step::Step,
-    reply, tenant_move::Phase,
+    HashTenantRows, MoveProgress, MoveStep, TenantMove, move_step::Step, reply, tenant_move::Phase,
 };
-use ranch_proto::{GroupId, ShardError};
+use ranch_proto::{Command, CommandKind, GroupId, ShardError};
 use ranch_store::{MetaFeed, StateStore};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -191,11 +190,11 @@ pub(crate) fn step_command(
 ) -> Command {
     let directory = feed.directory().read();
     let known = directory.tenants.get(tenant);
-    Command {
-        generation: known.map(|it| TenantGeneration { number: it.generation, purge: false }),
-        arrived: known.filter(|it| it.shard == group.0).map(|it| it.arrived),
-        ..Command::move_step(tenant, MoveStep { attempt, step: Some(step) })
-    }
+    let step = Box::new(MoveStep { attempt, step: Some(step) });
+    let mut command = Command::upkeep(tenant, CommandKind::MoveStep(step));
+    command.tenure.generation = known.map(|it| it.generation);
+    command.tenure.arrived = known.filter(|it| it.shard == group.0).map(|it| it.arrived);
+    command
 }
 
 /// Proposes a step that the mover of a tenant has sent to this shard.
@@ -205,7 +204,7 @@ pub(crate) async fn propose_step(
     shard: ShardGroup,
     command: Command,
 ) -> Result<reply::Body, ShardError> {
-    let step = command.move_step.as_ref().and_then(|step| step.step.as_ref());
+    let step = if let CommandKind::MoveStep(it) = &command.kind { it.step.as_ref() } else { None };
     let step = step.ok_or_else(|| ShardError::invalid("a move without a step"))?;
     let frees_space =
         matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_));

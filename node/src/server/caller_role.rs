@@ -208,12 +208,13 @@ fn describe(node: u32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ranch_proto::Command;
     use ranch_proto::schema::{
-        AppendRequest, BackupResult, Bootstrap, Command, DivergentRows, DrainNode, EndMove,
-        ExportRequest, FileEntries, FinishRestore, Gossip, HashRows, JoinToken, KeyRecord,
-        MarkNodeLost, NodeRecord, PatchTenant, PendingCalls, PlanShards, PutTenant, RaiseVersion,
-        ReadRequest, Recover, RecoveryRequest, RemoveKey, RestoreTenant, StartMove, SurveyRequest,
-        TenantPurged, TransferLeadership, TransferRequest, VerifyRows, VoteRequest,
+        AppendRequest, BackupResult, Bootstrap, DivergentRows, DrainNode, EndMove, ExportRequest,
+        FileEntries, FinishRestore, Gossip, HashRows, JoinToken, KeyRecord, MarkNodeLost,
+        NodeRecord, PatchTenant, PendingCalls, PlanShards, PutTenant, RaiseVersion, ReadRequest,
+        Recover, RecoveryRequest, RemoveKey, RestoreTenant, StartMove, SurveyRequest, TenantPurged,
+        TransferLeadership, TransferRequest, VerifyRows, VoteRequest,
     };
 
     use super::*;

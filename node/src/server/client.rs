@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use ranch_proto::schema::{Command, CommandResult, Request, reply, request};
-use ranch_proto::{GroupId, NodeId, ShardError};
+use ranch_proto::schema::{CommandResult, Request, reply, request};
+use ranch_proto::{Command, GroupId, NodeId, ShardError};
 
 use super::request_handler::RequestHandler;
 

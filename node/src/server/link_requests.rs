@@ -219,7 +219,7 @@ fn is_read_only(request: &Request) -> bool {
     match &request.body {
         Some(request::Body::Read(_) | request::Body::Export(_)) => true,
         Some(request::Body::Command(command)) => {
-            !command.ops.is_empty() && command.ops.iter().all(|op| op.kind() == op::Kind::Read)
+            !command.ops().is_empty() && command.ops().iter().all(|op| op.kind() == op::Kind::Read)
         }
         _ => false,
     }

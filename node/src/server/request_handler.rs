@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use ranch_groups::ShardGroup;
 use ranch_net::link::{ConfirmedReads, expiry};
-use ranch_proto::CommandKind;
+use ranch_proto::command::{Policy, Tenure};
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
-    Command, DivergentRows, GroupStatus, HashRows, JoinNode, MembersReply, MetaCommand,
-    PendingCalls, ReadRequest, RecordCall, Reply, Request, VerifyRows, meta_command, read_request,
-    reply, request,
+    DivergentRows, GroupStatus, HashRows, JoinNode, MembersReply, MetaCommand, PendingCalls,
+    ReadRequest, RecordCall, Reply, Request, VerifyRows, meta_command, read_request, reply,
+    request,
 };
 use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::tenant_load::TenantLoad;
 use ranch_proto::timeline::{self, Phase};
-use ranch_proto::{GroupId, LeaderDecisions, NodeId, ReplicaId, ShardError};
+use ranch_proto::{Command, CommandKind, GroupId, NodeId, ReplicaId, ShardError};
 use tokio::sync::watch;
 use tracing::Instrument as _;
 
@@ -255,7 +255,7 @@ impl RequestHandler {
                 reply.map(reply::Body::Transfer)
             }
             request::Body::Command(mut command) => {
-                command.arrived = arrived;
+                command.tenure.arrived = arrived;
                 pin!(self.command(group, command, call, expires)).await
             }
             request::Body::Read(read) => {
@@ -316,13 +316,7 @@ impl RequestHandler {
         expires: Option<Instant>,
     ) -> HandlerResult {
         let shard = self.healthy_shard(group)?;
-        if let CommandKind::Calls(_)
-        | CommandKind::MoveStep(_)
-        | CommandKind::JobStep(_)
-        | CommandKind::SkipRevisions
-        | CommandKind::Vectors(_)
-        | CommandKind::PrepareChanges = command.kind()
-        {
+        if command.kind.is_leader_only() {
             return Err(ShardError::invalid("only the leader of a shard proposes this command"));
         }
         self.tenant_moves.clients.note_request();
@@ -332,18 +326,18 @@ impl RequestHandler {
             Box::pin(tokio::time::sleep(delay)).await;
         }
         self.shortages.admit(group, || frees_space(&command))?;
-        let generation = command.generation.unwrap_or_default();
+        let purge = matches!(command.kind, CommandKind::Purge);
         let tenant = TenantRef {
             group,
             tenant: &command.tenant,
-            generation: generation.number,
-            arrived: command.arrived,
-            purge: generation.purge,
+            generation: command.tenure.generation.unwrap_or(0),
+            arrived: command.tenure.arrived,
+            purge,
         };
         let admission = self.admit(tenant)?;
         let permit = self.shortages.shares.admit(&shard, &command);
         let permit = permit.inspect_err(|_| self.tenant_load.reject(&command.tenant))?;
-        if generation.purge {
+        if purge {
             // The purged tenant's last calls must not count for the next tenant with this id.
             self.calls.shard(group).remove(&command.tenant);
         }
@@ -352,18 +346,19 @@ impl RequestHandler {
         } else {
             (self.scroll_max_bytes, SCROLL_MAX)
         };
-        let decisions = LeaderDecisions {
-            generation: admission.generation,
-            arrived: admission.arrived,
+        command.tenure = Tenure {
+            generation: Some(admission.generation),
+            arrived: Some(admission.arrived).filter(|arrived| *arrived > 0),
             superseded: admission.superseded,
+        };
+        command.policy = Policy {
             restoring: admission.restoring,
             // A backup is restored completely, even if the limits are lower now.
             quota_bytes: admission.quota_bytes.filter(|_| !admission.restoring),
-            scroll_max_bytes: if admission.restoring { highest } else { configured },
+            scroll_max_bytes: Some(if admission.restoring { highest } else { configured }),
             history_ms: admission.history_ms,
             drop_history: permit.drops_history,
         };
-        decisions.write_to(&mut command);
         let recorded = match call {
             Some(call) => self.calls.record(&shard, &command.tenant, call, admission.limits)?,
             None => None,

@@ -152,10 +152,10 @@ pub(crate) fn check_member(
 
 #[cfg(test)]
 mod tests {
-    use ranch_proto::NodeId;
     use ranch_proto::directory::SharedDirectory;
-    use ranch_proto::schema::{Command, ExportRequest, LogId, ReadRequest, RemovedNode};
+    use ranch_proto::schema::{ExportRequest, LogId, ReadRequest, RemovedNode};
     use ranch_proto::suspensions::Credential;
+    use ranch_proto::{Command, NodeId};
 
     use super::*;
 

@@ -1,8 +1,9 @@
-//! Tests of coordinates, patterns and phext text. libphext 0.4 is the oracle where possible.
+//! Tests of commands, coordinates, patterns and phext text. libphext 0.4 is the oracle for phexts.
 
 #![cfg(test)]
 
 mod arbitrary;
+mod command;
 mod coordinate;
 mod grant;
 mod matching;

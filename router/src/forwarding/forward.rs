@@ -45,13 +45,13 @@ use ranch_platform::round_trip::{is_distant, stretch};
 use ranch_platform::window::Window;
 use ranch_proto::limit::Limit;
 use ranch_proto::schema::{
-    Command, CommandResult, ListUsages, MetaCommand, MetaResult, PendingCalls, RangeProgress,
-    ReadReply, ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
-    TenantGeneration, TenantRecord, TransferLeadership, TransferLeadershipReply, VerifyResult,
-    VerifyRows, read_request, reply, request,
+    CommandResult, ListUsages, MetaCommand, MetaResult, PendingCalls, RangeProgress, ReadReply,
+    ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
+    TenantRecord, TransferLeadership, TransferLeadershipReply, VerifyResult, VerifyRows,
+    read_request, reply, request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::{GroupId, NodeId, ShardError, Shards};
+use ranch_proto::{Command, GroupId, NodeId, ShardError, Shards};
 
 use crate::forwarding::request::context::RequestContext;
 use crate::metrics::Metrics;
@@ -169,15 +169,12 @@ impl<S: Shards> Forward<S> {
     ) -> Result<CommandResult, ForwardError> {
         self.authorize(location, &mut command)?;
         self.context.note_write();
-        command.generation = Some(TenantGeneration { number: location.generation, purge: false });
-        if command.ops.first().is_some_and(|op| op.uploaded.is_some()) {
+        command.tenure.generation = Some(location.generation);
+        if command.ops().first().is_some_and(|op| op.uploaded.is_some()) {
             return Box::pin(self.adopt(location, command)).await;
         }
         let bytes = command.encoded_len() + ADDED_BYTES_MAX;
-        if bytes > Limit::CommandBytes.of(COMMAND_BYTES_MAX)
-            && command.range.is_none()
-            && !command.ops.is_empty()
-        {
+        if bytes > Limit::CommandBytes.of(COMMAND_BYTES_MAX) && !command.ops().is_empty() {
             // These paths are rare and their futures are large. With the boxes, the future of a
             // plain write stays small.
             if uploads::can_upload(&command) {
@@ -185,7 +182,7 @@ impl<S: Shards> Forward<S> {
             }
             return Box::pin(self.staged(location, command)).await;
         }
-        command.sent_after = Some(self.sent_after(location.shard).await);
+        command.retry.sent_after = Some(self.sent_after(location.shard).await);
         let body = request::Body::Command(command);
         match self.send(location, body, RequestKind::Write, self.deadline).await? {
             reply::Body::Command(result) => Ok(result),

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ranch_proto::schema::{
-    Command, ListOperations, RangeProgress, ReadRequest, read_reply, read_request,
-};
+use ranch_proto::Command;
+use ranch_proto::schema::{ListOperations, RangeProgress, ReadRequest, read_reply, read_request};
 use tokio::time::Instant;
 
 use crate::forwarding::auth::Caller;

@@ -9,10 +9,10 @@ use http::header::{HeaderName, HeaderValue};
 use prost::Message as _;
 use ranch_proto::phext::{PhextName, find_delimiter};
 use ranch_proto::schema::{
-    Attributes, Command, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll,
+    Attributes, GetScroll, Idempotency, Op, OpResult, OpStatus, ReadRequest, Scroll,
     UploadedContents, op::Kind, read_reply, read_request,
 };
-use ranch_proto::{Coordinate, RequestId, ScrollType};
+use ranch_proto::{Command, Coordinate, RequestId, ScrollType};
 
 use crate::forwarding::auth::Caller;
 use crate::forwarding::error::ApiError;
@@ -376,7 +376,7 @@ pub async fn apply(
         }
         command = *again;
         command.request_id = RequestId::random_bytes();
-        command.ops[0].if_revision = Some(result.revision);
+        command.ops_mut()[0].if_revision = Some(result.revision);
     }
 }
 

@@ -18,10 +18,10 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, Idempotency, ListedMoves, OpStatus, RangeOp, RangeProgress, listed_moves,
+    Idempotency, ListedMoves, OpStatus, RangeOp, RangeProgress, listed_moves,
 };
 use ranch_proto::versions::Feature;
-use ranch_proto::{Coordinate, Pattern, RequestId};
+use ranch_proto::{Command, Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
 use crate::forwarding::auth::{Caller, audit};

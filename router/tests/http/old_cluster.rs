@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use ranch_proto::schema::{Command, Op, Request, TenantGeneration, op::Kind, reply, request};
+use ranch_proto::schema::{Op, Request, op::Kind, reply, request};
 use ranch_proto::versions::{Feature, SERVED_MIN};
-use ranch_proto::{Coordinate, NodeId, RequestId, Shards};
+use ranch_proto::{Command, Coordinate, NodeId, Shards};
 use ranch_router::Options;
 
 use crate::support::{ADMIN, Router, WILL};
@@ -27,13 +27,7 @@ pub async fn store_at_version(router: &Router, version: u32, at: &Coordinate, op
         ..op
     };
     let will = router.shards.directory().read().tenants["will"].clone();
-    let command = Command {
-        request_id: RequestId::random().0.to_vec().into(),
-        tenant: will.id,
-        generation: Some(TenantGeneration { number: will.generation, purge: false }),
-        ops: vec![op],
-        ..Command::default()
-    };
+    let command = Command::atomic(will.id, vec![op]).for_generation(will.generation);
     let body = Some(request::Body::Command(command));
     let request =
         Request { group: will.shard, body, relay: true, deadline_ms: 10_000, ..Request::default() };

@@ -12,11 +12,11 @@ use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_platform::round_trip::is_distant;
-use ranch_proto::ShardError;
-use ranch_proto::schema::{Command, CommandResult, JobState, Op, ReadRequest};
+use ranch_proto::schema::{CommandResult, JobState, Op, ReadRequest};
 use ranch_proto::spans::Spans;
 use ranch_proto::timeline::{self, Phase};
 use ranch_proto::versions::ClusterVersion;
+use ranch_proto::{Command, ShardError};
 use ranch_raft::group::Flow;
 use ranch_store::{JobAction, JobPlanner, OpenJob, ShardReader, is_postponed};
 use tokio::sync::{RwLock, RwLockWriteGuard};
@@ -95,7 +95,7 @@ impl Jobs {
         let spans = Arc::new(Spans::of_command(command));
         let ticket = self.queue.take(tenant, Purpose::Begins(Arc::clone(&spans)));
         let (is_batch, opening) =
-            (command.range.is_none() && !command.is_expiry(), OnceLock::new());
+            (command.range_op().is_none() && !command.is_expiry(), OnceLock::new());
         let finds_room = || {
             let holding = self.reader.jobs().of(tenant).iter().filter(|it| it.is_holding()).count();
             let found = self.queue.try_open(tenant, HOLDING_MAX.saturating_sub(holding));
@@ -136,7 +136,7 @@ impl Jobs {
         timeline::enter(Phase::Job);
         let (tenant, spans) = (&command.tenant, Arc::new(Spans::of_command(command)));
         if self.blocks(command, &spans) {
-            if let [op] = &command.ops[..]
+            if let [op] = command.ops()
                 && op.ttl_ms.is_some()
                 && op.if_revision != Some(0)
             {

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_proto::schema::{Command, Idempotency};
+use ranch_proto::Command;
+use ranch_proto::schema::Idempotency;
 use ranch_store::Footprint;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -56,21 +57,21 @@ impl OperationQueue {
         let State { next_number, entries } = &mut *state;
         entries.retain(|_, entry| entry.is_valid(now));
         let is_own =
-            |it: &Entry| it.tenant == command.tenant && it.idempotency == command.idempotency;
+            |it: &Entry| it.tenant == command.tenant && it.idempotency == command.retry.idempotency;
         if let Some((number, entry)) = entries.iter_mut().find(|(_, entry)| is_own(entry)) {
             // A move gets its link edits only in later commands.
             entry.footprint = footprint;
             entry.requests += 1;
-            if let Some(op) = &mut command.range {
+            if let Some(op) = command.range_op_mut() {
                 (op.at, op.until) = entry.moments;
             }
             return Place { queue: self, number: *number };
         }
         let entry = Entry {
             tenant: command.tenant.clone(),
-            idempotency: command.idempotency.clone(),
+            idempotency: command.retry.idempotency.clone(),
             footprint,
-            moments: command.range.as_ref().map_or((0, None), |op| (op.at, op.until)),
+            moments: command.range_op().map_or((0, None), |op| (op.at, op.until)),
             requests: 1,
             kept_until: None,
         };

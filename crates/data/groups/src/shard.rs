@@ -6,15 +6,16 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_platform::host;
+use ranch_proto::command::Author;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{
-    Command, CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
+    CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::timeline::{self, Phase};
 use ranch_proto::versions::ClusterVersion;
-use ranch_proto::{CommandKind, ReplicaId, RequestId, ShardError};
+use ranch_proto::{Command, CommandKind, ReplicaId, RequestId, ShardError};
 use ranch_raft::group::{Flow, GroupError, Network, TransferError, Urgency};
 use ranch_raft::log::GroupLog;
 use ranch_store::{
@@ -50,17 +51,18 @@ impl EntryCodec for ShardCodec {
     }
 
     fn is_continuation(command: &Command) -> bool {
-        command.job_step.is_some()
+        matches!(command.kind, CommandKind::JobStep(_))
     }
 
     fn ends_entry(command: &Command) -> bool {
         // The short steps of small moves still share entries.
         Self::is_continuation(command)
-            || (command.move_step.is_some() && Self::work(command) > work::LIGHT_MAX)
+            || (matches!(command.kind, CommandKind::MoveStep(_))
+                && Self::work(command) > work::LIGHT_MAX)
     }
 
     fn is_transfer(command: &Command) -> bool {
-        matches!(command.kind(), CommandKind::AddParts(_) | CommandKind::Trial(_))
+        matches!(command.kind, CommandKind::AddParts(_) | CommandKind::Trial { .. })
     }
 
     fn is_expiry(command: &Command) -> bool {
@@ -68,11 +70,12 @@ impl EntryCodec for ShardCodec {
     }
 
     fn is_of_job(command: &Command) -> bool {
-        command.begins_job || command.job_step.is_some()
+        command.begins_job || matches!(command.kind, CommandKind::JobStep(_))
     }
 
     fn is_awaited(command: &Command) -> bool {
-        command.job_step.is_some() || command.move_step.is_some() || command.is_expiry()
+        matches!(command.kind, CommandKind::JobStep(_) | CommandKind::MoveStep(_))
+            || command.is_expiry()
     }
 
     fn work(command: &Command) -> Duration {
@@ -81,7 +84,7 @@ impl EntryCodec for ShardCodec {
 
     fn retry_id(command: &Command) -> Option<u128> {
         // Parts of a large command and internal commands have no operations, and get no retry id.
-        let has_effect = !command.ops.is_empty() || command.range.is_some();
+        let has_effect = !command.ops().is_empty() || command.range_op().is_some();
         dedup_id(command).filter(|_| has_effect).map(|id| u128::from_be_bytes(id.0))
     }
 
@@ -241,7 +244,10 @@ impl ShardGroup {
         command: &Command,
         place: &Place<'_>,
     ) -> Result<Option<Obstacle>, StateError> {
-        if !self.0.core.is_leader() || command.superseded || self.0.jobs.job_of(command).is_some() {
+        if !self.0.core.is_leader()
+            || command.tenure.superseded
+            || self.0.jobs.job_of(command).is_some()
+        {
             return Ok(None);
         }
         let operations = self.0.reader.operations();
@@ -312,8 +318,10 @@ impl ShardGroup {
         weight: u32,
         deadline: Option<Instant>,
     ) -> Result<CommandResult, ShardError> {
-        command.ops.retain(|op| !self.0.jobs.awaits_renewal(&command.tenant, op));
-        if command.ops.is_empty() {
+        if let CommandKind::Ops(list) = &mut command.kind {
+            list.ops.retain(|op| !self.0.jobs.awaits_renewal(&command.tenant, op));
+        }
+        if command.ops().is_empty() {
             return Ok(CommandResult::default());
         }
         if command.begins_job {
@@ -327,7 +335,7 @@ impl ShardGroup {
     /// The progress of the running operation that a client's command repeats. Refuses a new
     /// operation if the tenant has too many.
     fn admit_operation(&self, command: &Command) -> Result<Option<CommandResult>, ShardError> {
-        let is_from_client = command.range.as_ref().is_some_and(|op| !op.continues);
+        let is_from_client = command.range_op().is_some_and(|op| !op.continues);
         if !is_from_client || !self.0.core.is_leader() || self.0.jobs.job_of(command).is_some() {
             return Ok(None);
         }
@@ -343,19 +351,17 @@ impl ShardGroup {
     /// The command that deletes the expired lock which a command wants to take. Otherwise, its
     /// client would wait for all scrolls that have expired earlier.
     fn expiry_before(&self, command: &Command) -> Option<Command> {
-        let [op] = &command.ops[..] else { return None };
-        if op.if_revision != Some(0) || op.ttl_ms.is_none() || command.restoring {
+        let [op] = command.ops() else { return None };
+        if op.if_revision != Some(0) || op.ttl_ms.is_none() || command.policy.restoring {
             return None;
         }
         let expire = self.0.reader.expiry().overdue(&command.tenant, op).ok()??;
+        let deletion =
+            command.with_kind(CommandKind::ops(vec![expire], true)).with_idempotency(None);
         Some(Command {
             request_id: RequestId::random_bytes(),
-            ops: vec![expire],
-            independent: true,
-            idempotency: None,
-            key_id: String::new(),
-            ancestors: None,
-            ..command.clone()
+            author: Author::default(),
+            ..deletion
         })
     }
 
@@ -514,7 +520,7 @@ impl ShardGroup {
         if self.0.reader.is_prepared().map_err(|error| self.0.reads.read_error(&error))? {
             return Ok(false);
         }
-        let command = Command::prepare_changes();
+        let command = Command::upkeep("", CommandKind::PrepareChanges);
         self.propose(command, 1, None).await.map(|_| true)
     }
 

@@ -85,6 +85,7 @@ pub use operations::{OperationId, ShardOperations};
 use outcome::Outcome;
 use prost::Message;
 use ranch_platform::host;
+use ranch_proto::Command;
 use ranch_proto::CommandKind::{
     self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, JobStep, MoveStep, Ops,
     PrepareChanges, Purge, Range, SkipRevisions, Stage, Trial, Vectors,
@@ -93,7 +94,7 @@ use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    self, Command, CommandResult, OpResult, OpStatus, Overtaken, RangeOp, ShardEntry, StageCommit,
+    self, CommandResult, OpResult, OpStatus, Overtaken, RangeOp, ShardEntry, StageCommit,
     TenantCalls, op::Kind as OpKind,
 };
 use ranch_proto::versions::Feature;
@@ -231,13 +232,13 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let (kind, id) = (command.kind(), dedup_id(command));
-        if let Some(result) = self.intercept(command, kind, id, time)? {
+        let id = dedup_id(command);
+        if let Some(result) = self.intercept(command, id, time)? {
             return Ok(result);
         }
         let attempt = self.attempt_of(command, time)?;
         // `run_with_key` records the attempt of any other command, and only if it is refused.
-        let is_large = command.begins_job || !matches!(kind, Ops(_));
+        let is_large = command.begins_job || !matches!(command.kind, Ops(_));
         if let Some(attempt) = &attempt {
             if let Some(overtaken) = self.idempotency_keys.overtaken(attempt)? {
                 return Ok(stopped(overtaken));
@@ -248,13 +249,13 @@ impl ShardMachine {
         }
         self.jobs.note_write(command, batch);
         self.executor.retention.is_history_needed = self.jobs.need_history(command);
-        if let Some(confirmed_ms) = command.confirmed_time_ms.filter(|_| command.expire_history) {
+        if let ExpireHistory { confirmed_time_ms: Some(confirmed_ms) } = command.kind {
             self.clock.confirm(confirmed_ms);
         }
         if self.executor.format().is_old() {
-            return self.apply_old_command(command, kind, id, time, batch);
+            return self.apply_old_command(command, id, time, batch);
         }
-        let result = self.apply_command(command, kind, id, time, batch)?;
+        let result = self.apply_command(command, id, time, batch)?;
         // This includes the start of a job, which may be refused in a later entry.
         if let Some(attempt) = attempt.filter(|_| is_large && !is_postponed(&result)) {
             self.idempotency_keys.record(&attempt, batch)?;
@@ -269,11 +270,11 @@ impl ShardMachine {
         EntryTime { age_ms, .. }: EntryTime,
     ) -> Result<Option<KeyedAttempt<'a>>, StateError> {
         let tenant = command.tenant.as_str();
-        let keyed = command.order.as_deref().zip(key_of(command));
+        let keyed = command.retry.order.as_deref().zip(key_of(command));
         let Some((&order, (mut key, _))) = keyed.filter(|_| is_tenant_id(tenant)) else {
             return Ok(None);
         };
-        if command.range.is_some() {
+        if command.range_op().is_some() {
             if let Lookup::Known(row) = self.idempotency_keys.find(tenant, &key, age_ms)?
                 && let State::Done | State::Cancelled = operations::decode(&row.progress)?.state()
             {
@@ -286,32 +287,38 @@ impl ShardMachine {
         Ok(Some(KeyedAttempt { tenant, generation, key, order, age_ms, timer_ms }))
     }
 
+    /// Passes a command to the function that applies its kind.
     pub(crate) fn apply_command(
         &mut self,
         command: &Command,
-        kind: CommandKind<'_>,
         id: Option<RequestId>,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         let tenant = command.tenant.as_str();
         let empty = |()| CommandResult::default();
-        match (kind, id) {
+        match (&command.kind, id) {
             (Calls(calls), _) => self.record_calls(calls, time.stamp_ms).map(first_answer),
             (SkipRevisions, _) => self.skip_revisions(command, time.stamp_ms, batch).map(empty),
             (MoveStep(step), _) => self.apply_step(command, step, time, batch).map(single_status),
             (JobStep(step), _) => self.job_handler().apply_step(tenant, step, time, batch),
             (PrepareChanges, _) => Ok(self.changes_state.request_step(batch)),
-            (DropCopies(ids), _) => self.drop_abandoned(tenant, ids, time, batch).map(empty),
-            (ExpireHistory, _) => self.executor.expire_history(command, time, batch).map(empty),
+            (DropCopies(drop), _) => {
+                self.drop_abandoned(tenant, &drop.copies, time, batch).map(empty)
+            }
+            (ExpireHistory { .. }, _) => {
+                self.executor.expire_history(command, time, batch).map(empty)
+            }
             (_, None) => Ok(refuse(command, OpStatus::OpInvalid)),
-            (Purge, _) => self.purge(command, batch).map(empty),
+            (Purge, _) => self.purge(tenant, generation_of(command), batch).map(empty),
             (Vectors(vectors), _) => self.vectors.apply(tenant, vectors, batch),
             (Stage(part), _) => {
                 Ok(single_status(self.staging.stage(tenant, part, time.age_ms, batch)))
             }
             (AddParts(add), Some(id)) => self.add_parts(command, id, add, time, batch),
-            (Trial(trial), _) => self.try_out(command, trial, time, batch),
+            (Trial { trial, independent }, _) => {
+                self.try_out(command, trial, *independent, time, batch)
+            }
             (Cancel(cancel), _) => self.range_handler().cancel(command, cancel, time, batch),
             (Range(op), Some(id)) => self.run_range(command, id, op, time, batch),
             (Commit(_) | Ops(_), Some(id)) if command.begins_job => {
@@ -327,27 +334,34 @@ impl ShardMachine {
     fn intercept(
         &mut self,
         command: &Command,
-        kind: CommandKind<'_>,
         id: Option<RequestId>,
         time: EntryTime,
     ) -> Result<Option<CommandResult>, StateError> {
-        if self.jobs.holds(command, kind) {
+        if self.jobs.holds(command) {
             return Ok(Some(postponed()));
         }
-        if let Some(result) = self.intercept_for_move(command, kind, time) {
+        if let Some(result) = self.intercept_for_move(command, time) {
             return Ok(Some(result));
         }
-        let (id, applies_once) = match (kind, id) {
-            (Range(_) | Commit(_) | Ops(_) | AddParts(_), Some(id)) => (id, true),
-            (Stage(_) | Cancel(_) | Trial(_) | Vectors(_), Some(id)) => (id, false),
-            _ => return Ok(None),
+        let Some(id) = id else { return Ok(None) };
+        let applies_once = match command.kind {
+            Ops(_) | Commit(_) | AddParts(_) | Range(_) => true,
+            Stage(_) | Trial { .. } | Cancel(_) | Vectors(_) => false,
+            JobStep(_)
+            | MoveStep(_)
+            | Calls(_)
+            | ExpireHistory { .. }
+            | DropCopies(_)
+            | Purge
+            | SkipRevisions
+            | PrepareChanges => return Ok(None),
         };
         if !self.executor.tenants.is_current(&command.tenant, generation_of(command))? {
             return Ok(Some(refuse(command, OpStatus::OpTenantGone)));
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
         if applies_once
-            && command.sent_after.is_some_and(forgotten)
+            && command.retry.sent_after.is_some_and(forgotten)
             && self.dedup.find(&id).is_none()
         {
             // Checked before the staged parts are taken: the router may need them to resend the
@@ -356,7 +370,7 @@ impl ShardMachine {
             let status = OpStatus::OpTooOld;
             // A command without operations also needs one result, to report the status to its
             // router.
-            let no_ops = command.ops.is_empty();
+            let no_ops = command.ops().is_empty();
             return Ok(Some(if no_ops { single_status(status) } else { refuse(command, status) }));
         }
         Ok(None)
@@ -386,17 +400,18 @@ impl ShardMachine {
         &mut self,
         command: &Command,
         trial: &schema::Trial,
+        independent: bool,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         // A retry under an idempotency key gets its first answer, even if the quota is used up.
-        let key = command.idempotency.as_ref().and_then(|it| it.key.as_ref().try_into().ok());
+        let key = command.retry.idempotency.as_ref().and_then(|it| it.key.as_ref().try_into().ok());
         let find = |key: [u8; 16]| self.idempotency_keys.find(&command.tenant, &key, time.age_ms);
         let is_known = matches!(key.map(find).transpose()?, Some(Lookup::Known(_)));
         if is_known {
             return Ok(CommandResult::default());
         }
-        let outline = Command { ops: trial.ops.clone(), trial: None, ..command.clone() };
+        let outline = command.with_kind(CommandKind::ops(trial.ops.clone(), independent));
         if !self.executor.prepare(&outline, batch)? {
             return Ok(postponed());
         }
@@ -417,7 +432,7 @@ impl ShardMachine {
             return Ok(repeated_answer_without_texts(outcome));
         }
         let result = self.executor.add_parts(command, add, time.stamp_ms, batch)?;
-        if command.sent_after.is_some() {
+        if command.retry.sent_after.is_some() {
             self.dedup.remember(id, Outcome::of(&result.results));
         }
         Ok(result)
@@ -459,7 +474,7 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        if command.ops.len() < MANY_OPS {
+        if command.ops().len() < MANY_OPS {
             return self.run_once(command, id, time, batch);
         }
         run_blocking(|| self.run_once(command, id, time, batch))
@@ -480,7 +495,7 @@ impl ShardMachine {
             host::reached("a known request id gets its first result");
             return repeat_answer(&mut self.executor, command, outcome);
         }
-        let result = match &command.idempotency {
+        let result = match &command.retry.idempotency {
             Some(_) => self.run_with_key(command, time, batch)?,
             None => first_answer(self.execute(command, time, batch)?),
         };
@@ -587,9 +602,13 @@ impl ShardMachine {
 
     /// Deletes all rows of a tenant, unless its id has been given to another tenant in the
     /// meantime.
-    fn purge(&mut self, command: &Command, batch: &mut ApplyBatch) -> Result<(), StateError> {
-        let tenant = command.tenant.as_str();
-        let (generation, format) = (generation_of(command), self.executor.format());
+    fn purge(
+        &mut self,
+        tenant: &str,
+        generation: u64,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let format = self.executor.format();
         let Some(usage) = self.executor.tenants.end_generation(tenant, generation, format)? else {
             return Ok(());
         };
@@ -705,7 +724,7 @@ pub fn dedup_id(command: &Command) -> Option<RequestId> {
 /// Whether a command must not be applied twice. Repeating an expiry does no harm, and a million of
 /// them must not push the request ids of clients out of the window.
 fn writes(command: &Command) -> bool {
-    command.ops.iter().any(|op| !matches!(op.kind(), OpKind::Read | OpKind::Expire))
+    command.ops().iter().any(|op| !matches!(op.kind(), OpKind::Read | OpKind::Expire))
 }
 
 /// The refusal of a command whose changes could not be kept for an undo, or whose read texts could
@@ -717,24 +736,20 @@ fn refuse_unkept(
     if command.undo_account() > 0 && writes(command) && executor.is_undo_full(command)? {
         return Ok(Some(refuse(command, OpStatus::OpUndoFull)));
     }
-    let is_refused = command.ops.iter().any(|op| op.kind() == OpKind::Read)
+    let is_refused = command.ops().iter().any(|op| op.kind() == OpKind::Read)
         && writes(command)
-        && executor.kept_reads(&command.tenant).is_full(command.quota_bytes)?;
+        && executor.kept_reads(&command.tenant).is_full(command.policy.quota_bytes)?;
     Ok(is_refused.then(|| refuse(command, OpStatus::OpKeptReadsFull)))
 }
 
 /// Decodes a staged command, and gives it the limits of the `command` that commits it.
 fn assembled(command: &Command, encoded: Bytes) -> Option<Command> {
     let mut whole = Command::decode(encoded).ok().filter(|whole| {
-        let plain = matches!(whole.kind(), Ops(_));
+        let plain = matches!(whole.kind, Ops(_));
         plain && (&whole.tenant, &whole.request_id) == (&command.tenant, &command.request_id)
     })?;
-    whole.quota_bytes = command.quota_bytes;
-    whole.scroll_max_bytes = command.scroll_max_bytes;
-    whole.generation = command.generation;
-    whole.restoring = command.restoring;
-    whole.drop_history = command.drop_history;
-    whole.history_ms = command.history_ms;
+    whole.tenure.generation = command.tenure.generation;
+    whole.policy = command.policy;
     Some(whole)
 }
 
@@ -746,7 +761,7 @@ pub(crate) fn answer_without_parts(dedup: &DedupWindow, command: &Command) -> Co
 }
 
 fn has_changed_something(command: &Command, results: &[OpResult], format: Format) -> bool {
-    command.ops.iter().zip(results).any(|(op, result)| {
+    command.ops().iter().zip(results).any(|(op, result)| {
         // The router answers this with 404.
         let is_missing = op.kind == i32::from(OpKind::Touch) && result.revision == 0;
         let is_refused = result.status != OK || is_missing && format.has(Feature::RefusedTouches);
@@ -789,11 +804,10 @@ pub fn is_postponed(result: &CommandResult) -> bool {
 
 /// Refuses all operations of a command.
 fn refuse(command: &Command, status: OpStatus) -> CommandResult {
-    if let Stage(_) | AddParts(_) | Commit(_) | Range(_) | Cancel(_) | DropCopies(_) =
-        command.kind()
+    if let Stage(_) | AddParts(_) | Commit(_) | Range(_) | Cancel(_) | DropCopies(_) = command.kind
     {
         return single_status(status);
     }
     let refused = OpResult { status: status.into(), ..OpResult::default() };
-    first_answer(vec![refused; command.ops.len()])
+    first_answer(vec![refused; command.ops().len()])
 }

@@ -377,7 +377,8 @@ impl ranch_raft::StateMachine for StateMachine {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
-    use ranch_proto::schema::{Command, ShardEntry};
+    use ranch_proto::Command;
+    use ranch_proto::schema::ShardEntry;
     use ranch_raft::StateMachine as _;
 
     use super::*;

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ranch_net::link::{FrameReceiver, MESSAGE_BYTES_MAX};
+use ranch_proto::Command;
 use ranch_proto::schema::{
-    AppendRequest, Command, Frame, Gossip, ListChanges, Op, ReadRequest, read_request,
+    AppendRequest, Frame, Gossip, ListChanges, Op, ReadRequest, read_request,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -185,7 +186,7 @@ fn links_share_one_budget_that_never_refuses_appends() {
         admitted
     };
     let ops = vec![Op { text: "x".repeat(1 << 20).into(), ..Op::default() }];
-    let large = Command { tenant: "loud".to_owned(), ops, ..Command::default() };
+    let large = Command::atomic("loud", ops);
     assert_eq!(fill(&request_of(request::Body::Command(large))), 13);
     assert!((500..1_000).contains(&fill(&read("quiet", 0))), "small requests have the reserve");
     assert!(links[0].accepts_more() && links[0].admit(0, &append()).is_ok());

@@ -36,9 +36,10 @@ impl<S: Shards> Forward<S> {
         loop {
             if self.follow_tenant(&mut request)
                 && let Some(request::Body::Command(command)) = &mut request.body
-                && command.sent_after.is_some()
+                && command.retry.sent_after.is_some()
             {
-                command.sent_after = Some(Box::pin(self.sent_after(GroupId(request.group))).await);
+                command.retry.sent_after =
+                    Some(Box::pin(self.sent_after(GroupId(request.group))).await);
             }
             if let Some(body) = self.send_to_group(&mut request, &mut retries).await? {
                 return Ok(body);

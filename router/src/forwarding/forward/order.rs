@@ -54,8 +54,8 @@ impl<S: Shards> Forward<S> {
     pub(super) fn add_order(&self, request: &mut Request, follows: Option<Attempt>) {
         let order = || self.own_attempt().map(|own| AttemptOrder { own: Some(own), follows });
         match &mut request.body {
-            Some(request::Body::Command(command)) if command.idempotency.is_some() => {
-                command.order = order().map(Box::new);
+            Some(request::Body::Command(command)) if command.retry.idempotency.is_some() => {
+                command.retry.order = order().map(Box::new);
             }
             Some(request::Body::Meta(command)) => {
                 if let Some(idempotency) = &mut command.idempotency {

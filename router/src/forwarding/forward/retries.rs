@@ -119,7 +119,7 @@ impl Retries {
             return Step::Fail(ForwardError::OutcomeUnknown);
         }
         if let Some(request::Body::Command(command)) = &mut request.body {
-            command.sent_after = Some(index);
+            command.retry.sent_after = Some(index);
         }
         // The refused attempt has recorded the call.
         request.record_call = None;

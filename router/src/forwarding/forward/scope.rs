@@ -12,14 +12,15 @@ use std::mem::take;
 
 use bytes::Bytes;
 use ranch_proto::api_key::KeyHash;
+use ranch_proto::command::OpList;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
-    Change, Command, KeyAncestors, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule,
-    op, range_op, read_reply, read_request,
+    Change, KeyAncestors, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule, op,
+    range_op, read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::versions::Feature;
-use ranch_proto::{Coordinate, Directory, Pattern, Shards};
+use ranch_proto::{Command, CommandKind, Coordinate, Directory, Pattern, Shards};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Forward, ForwardError, TenantLocation};
@@ -128,7 +129,7 @@ impl<S: Shards> Forward<S> {
         if let Some((permissions, key)) = self.permissions(location)?.zip(location.key) {
             permissions.restrict_command(command)?;
             // Otherwise, a key could find out which idempotency keys others have used.
-            if let Some(idempotency) = &mut command.idempotency {
+            if let Some(idempotency) = &mut command.retry.idempotency {
                 idempotency.key = hash([&idempotency.key, &key.hash.0]);
             }
         }
@@ -138,14 +139,14 @@ impl<S: Shards> Forward<S> {
             // Without its record, the key's changes would have neither an author nor an account.
             return Err(ForwardError::Unavailable);
         }
-        command.key_id = location.author_id(key.map_or("", |key| &key.key_id));
+        command.author.key_id = location.author_id(key.map_or("", |key| &key.key_id));
         let ancestors = key.into_iter().flat_map(|key| directory.ancestors(key));
         let ancestors = key.filter(|_| location.is_agent).into_iter().chain(ancestors);
         let mut key_ids: Vec<_> = ancestors.map(|key| key.key_id.clone()).collect();
         key_ids.extend(location.is_agent.then(|| AGENT.to_owned()));
         let undo_account = location.undo_account(&directory);
         if undo_account > 0 || !key_ids.is_empty() {
-            command.ancestors = Some(Box::new(KeyAncestors { key_ids, undo_account }));
+            command.author.ancestors = Some(Box::new(KeyAncestors { key_ids, undo_account }));
         }
         Ok(())
     }
@@ -198,36 +199,30 @@ impl Permissions {
     }
 
     fn restrict_command(&self, command: &mut Command) -> Result<(), ForwardError> {
-        let (mut ops, mut range) = (take(&mut command.ops), command.range.take());
-        if let Some(cancel) = &mut command.cancel {
-            cancel.only_own = true;
-        }
-        let rest = Command {
-            cancel: command.cancel.clone(),
-            request_id: command.request_id.clone(),
-            tenant: command.tenant.clone(),
-            independent: command.independent,
-            idempotency: command.idempotency.clone(),
-            ..Command::default()
-        };
-        if *command != rest {
+        let mut kind = take(&mut command.kind);
+        let (request_id, tenant) = (command.request_id.clone(), command.tenant.clone());
+        let plain = Command { request_id, tenant, ..Command::default() };
+        if *command != plain.with_idempotency(command.retry.idempotency.clone()) {
             return Err(ForwardError::OutOfScope);
         }
-        for op in &mut ops {
-            let scope = self.scope(op.kind());
-            if !scope.contains(&op.phext, &op.coordinate) {
-                return Err(ForwardError::OutOfScope);
+        match &mut kind {
+            CommandKind::Ops(OpList { ops, totals: None, expiry_clock_ms: None, .. }) => {
+                for op in ops {
+                    let scope = self.scope(op.kind());
+                    if !scope.contains(&op.phext, &op.coordinate) {
+                        return Err(ForwardError::OutOfScope);
+                    }
+                    op.own_scroll_only = scope.excludes_shared(&op.phext, &op.coordinate);
+                }
             }
-            op.own_scroll_only = scope.excludes_shared(&op.phext, &op.coordinate);
-        }
-        if let Some(range) = &mut range {
-            if !self.may_begin(range) {
-                return Err(ForwardError::OutOfScope);
+            CommandKind::Range(range) if self.may_begin(range) => {
+                range.read_scope.clone_from(&self.rules);
+                range.write_scope.clone_from(&self.write_rules);
             }
-            range.read_scope.clone_from(&self.rules);
-            range.write_scope.clone_from(&self.write_rules);
+            CommandKind::Cancel(cancel) => cancel.only_own = true,
+            _ => return Err(ForwardError::OutOfScope),
         }
-        (command.ops, command.range) = (ops, range);
+        command.kind = kind;
         Ok(())
     }
 

@@ -15,9 +15,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use ranch_platform::host;
-use ranch_proto::schema::{Command, CommandResult, Op, OpStatus, Trial, reply, request};
+use ranch_proto::schema::{CommandResult, Op, OpStatus, Trial, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PIECE_BYTES, STAGED_BYTES_MAX};
-use ranch_proto::{RequestId, Shards};
+use ranch_proto::{Command, RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
 
@@ -44,9 +44,9 @@ impl<S: Shards> Forward<S> {
         if let Some(refusal) = self.try_out(location, &command).await? {
             return Ok(refusal);
         }
-        let (key_id, ancestors) = (command.key_id.clone(), command.ancestors.clone());
+        let author = command.author.clone();
         // With the key, the commit takes its place in the order of attempts.
-        let idempotency = command.idempotency.clone();
+        let idempotency = command.retry.idempotency.clone();
         // Use another thread: encoding and hashing would block this worker.
         let cut = host::spawn_blocking(move || CommandParts::new(command)).await;
         let cut = cut.map_err(|_| ForwardError::Unavailable)?;
@@ -56,12 +56,11 @@ impl<S: Shards> Forward<S> {
         for _ in 0..ROUNDS {
             host::reached("a command is sent in parts");
             self.stage(location, &cut).await?;
-            let mut commit =
-                Command { key_id: key_id.clone(), ancestors: ancestors.clone(), ..cut.commit() };
-            commit.idempotency.clone_from(&idempotency);
+            let commit = cut.commit().with_idempotency(idempotency.clone());
+            let mut commit = Command { author: author.clone(), ..commit };
             // Read the index only now, because staging takes a long time. That is safe, because the
             // commits of earlier rounds were refused.
-            commit.sent_after = Some(self.sent_after(location.shard).await);
+            commit.retry.sent_after = Some(self.sent_after(location.shard).await);
             let until = Instant::now() + self.deadline;
             let result = self.command_by(location, commit, RequestKind::Write, until).await?;
             if !is(&result, OpStatus::OpNotStaged) {
@@ -159,12 +158,12 @@ impl<S: Shards> Forward<S> {
 /// The trial of a command; `None` if it is not worth its cost, which grows with the operations.
 fn trial_of(command: &Command) -> Option<Command> {
     // No limit applies to a restore.
-    if command.ops.len() > TRIAL_OPS_MAX || command.ops.iter().any(|op| op.restored.is_some()) {
+    if command.ops().len() > TRIAL_OPS_MAX || command.ops().iter().any(|op| op.restored.is_some()) {
         return None;
     }
-    let ops = command.ops.iter().map(|op| Op { text: Bytes::new(), ..op.clone() });
+    let ops = command.ops().iter().map(|op| Op { text: Bytes::new(), ..op.clone() });
     // Bodies are far below 4 GiB.
-    let text_bytes = command.ops.iter().map(|op| op.text.len() as u32);
+    let text_bytes = command.ops().iter().map(|op| op.text.len() as u32);
     let trial =
         Command::trial(command, Trial { ops: ops.collect(), text_bytes: text_bytes.collect() });
     (trial.encoded_len() <= STAGE_PIECE_BYTES).then_some(trial)

@@ -14,11 +14,11 @@ use ranch_platform::host;
 use ranch_platform::window::Window;
 use ranch_proto::parts::COMMAND_PARTS_MAX;
 use ranch_proto::schema::{
-    AddParts, ByteRange, Command, CommandResult, GetUpload, ListParts, Op, OpStatus, Part,
-    ReadRequest, UploadReply, UploadedContents, op, read_reply, read_request,
+    AddParts, ByteRange, CommandResult, GetUpload, ListParts, Op, OpStatus, Part, ReadRequest,
+    UploadReply, UploadedContents, op, read_reply, read_request,
 };
 use ranch_proto::sizes::{FIRST_LINE_MAX, INLINE_MAX};
-use ranch_proto::{RequestId, Shards, parts};
+use ranch_proto::{Command, CommandKind, RequestId, Shards, parts};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::staged::{is, without_effect};
@@ -69,7 +69,7 @@ pub fn text_of_upload(start: &[u8], length: u64) -> Bytes {
 /// Whether a large command is sent by [`Forward::write_uploaded`] instead of being staged.
 pub(super) fn can_upload(command: &Command) -> bool {
     let is_long = |op: &Op| op.kind() == op::Kind::Write && op.text.len() as u64 > INLINE_MAX;
-    matches!(&command.ops[..], [op] if is_long(op))
+    matches!(command.ops(), [op] if is_long(op))
 }
 
 /// Removes the parts of one command from the beginning of the remaining contents. `known` parts
@@ -138,8 +138,9 @@ impl<S: Shards> Forward<S> {
         let applies_once = parts.number == 0;
         let sent_after =
             if applies_once { Some(self.sent_after(location.shard).await) } else { None };
-        let command = Command::add_parts(tenant, AddParts { upload: id, ..parts });
-        let command = Command { sent_after, ..command.for_generation(location.generation) };
+        let kind = CommandKind::AddParts(Box::new(AddParts { upload: id, ..parts }));
+        let mut command = Command::request(tenant, kind).for_generation(location.generation);
+        command.retry.sent_after = sent_after;
         let mut result = if is_resumable {
             let sent = self.command_by(location, command, RequestKind::Write, until).await;
             sent.map_err(without_effect)?
@@ -194,9 +195,9 @@ impl<S: Shards> Forward<S> {
         }
         host::reached("a write is sent as an upload");
         let mut upload = UploadId::random(location, &command.tenant);
-        let text = std::mem::take(&mut command.ops[0].text);
+        let text = std::mem::take(&mut command.ops_mut()[0].text);
         let (length, hashed) = (text.len() as u64, text.clone());
-        command.ops[0].text = text_of_upload(&text, length);
+        command.ops_mut()[0].text = text_of_upload(&text, length);
         let hash = host::spawn_blocking(move || xxh3_128(&hashed).to_be_bytes());
         let mut last = self.send_contents(&upload, text.clone(), known).await;
         if last.as_ref().is_ok_and(|last| is(last, OpStatus::OpNotStaged)) {
@@ -217,7 +218,7 @@ impl<S: Shards> Forward<S> {
         let number = last.upload.map_or(0, |state| state.number);
         let hash = Bytes::copy_from_slice(&hash.await.map_err(|_| ForwardError::Unavailable)?);
         let uploaded = UploadedContents { upload: upload.id(), number, length, hash };
-        command.ops[0].uploaded = Some(Box::new(uploaded));
+        command.ops_mut()[0].uploaded = Some(Box::new(uploaded));
         let result = self.adopt(location, command).await?;
         if !is(&result, OpStatus::OpOk) {
             // Ignore an error: the upload also expires.
@@ -232,9 +233,9 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         mut command: Command,
     ) -> Result<CommandResult, ForwardError> {
-        let named = command.ops[0].uploaded.clone().unwrap_or_default();
+        let named = command.ops()[0].uploaded.clone().unwrap_or_default();
         let upload = UploadId { location, tenant: command.tenant.clone(), id: named.upload };
-        command.sent_after = Some(self.sent_after(location.shard).await);
+        command.retry.sent_after = Some(self.sent_after(location.shard).await);
         let until = Instant::now() + self.deadline;
         let result = self.command_by(location, command, RequestKind::Write, until).await?;
         // A client that has sent everything again gets the first result, which adopts nothing.
@@ -251,7 +252,7 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
         command: &Command,
     ) -> Result<HashSet<Bytes>, ForwardError> {
-        let (op, mut hashes, mut offset) = (&command.ops[0], HashSet::new(), 0);
+        let (op, mut hashes, mut offset) = (&command.ops()[0], HashSet::new(), 0);
         // A short text must not pay for listing a huge file.
         while offset < 2 * op.text.len() as u64 {
             let (phext, coordinate) = (op.phext.clone(), op.coordinate.clone());

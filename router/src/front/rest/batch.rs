@@ -11,10 +11,8 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use ranch_platform::shares::Share;
 use ranch_proto::phext::PhextName;
-use ranch_proto::schema::{
-    Command, GetScroll, Idempotency, Op, OpResult, OpStatus, Scroll, op::Kind,
-};
-use ranch_proto::{Coordinate, RequestId, media_type};
+use ranch_proto::schema::{GetScroll, Idempotency, Op, OpResult, OpStatus, Scroll, op::Kind};
+use ranch_proto::{Command, Coordinate, RequestId, media_type};
 
 use crate::describe::{Description, IDEMPOTENCY_KEY, P, STALE, json};
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;

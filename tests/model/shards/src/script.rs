@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use ranch_proto::schema::{Command, ReadRequest, read_request, request};
+use ranch_proto::schema::{ReadRequest, read_request, request};
+use ranch_proto::{Command, CommandKind};
 
 /// What happens to one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +58,7 @@ impl Trigger {
     fn matches(self, body: &request::Body) -> bool {
         use request::Body;
         match (self, body) {
-            (Self::PlannedMove, Body::Command(Command { range: Some(range), .. })) => {
+            (Self::PlannedMove, Body::Command(Command { kind: CommandKind::Range(range), .. })) => {
                 range.links.as_ref().is_some_and(|links| !links.edits.is_empty())
             }
             (Self::Call, _)
@@ -66,7 +67,7 @@ impl Trigger {
                 Body::Command(_)
                 | Body::Read(ReadRequest { kind: Some(read_request::Kind::Operations(_)), .. }),
             )
-            | (Self::Commit, Body::Command(Command { commit: Some(_), .. }))
+            | (Self::Commit, Body::Command(Command { kind: CommandKind::Commit(_), .. }))
             | (
                 Self::Part,
                 Body::Read(ReadRequest { kind: Some(read_request::Kind::Part(_)), .. }),

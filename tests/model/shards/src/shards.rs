@@ -11,15 +11,16 @@ use parking_lot::Mutex;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::record::Entity;
 use ranch_proto::schema::{
-    Command, CommandResult, DiskStatus, GroupStatus, MembersReply, MetaCommand, MetaResult,
-    MetaStatus, NodeStatusReply, OpResult, OpStatus, ReadReply, ReadRequest, RecordCall,
-    ReplicaHash, ReplicaProgress, Reply, Request, Role, TransferLeadershipReply, VerifyResult,
-    VerifyRowsReply, meta_command, read_reply, read_request, reply, request,
-    verify_result::Verdict,
+    CommandResult, DiskStatus, GroupStatus, MembersReply, MetaCommand, MetaResult, MetaStatus,
+    NodeStatusReply, OpResult, OpStatus, ReadReply, ReadRequest, RecordCall, ReplicaHash,
+    ReplicaProgress, Reply, Request, Role, TransferLeadershipReply, VerifyResult, VerifyRowsReply,
+    meta_command, read_reply, read_request, reply, request, verify_result::Verdict,
 };
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::tenant_load::TenantLoad;
-use ranch_proto::{Coordinate, NodeId, ReplicaId, RequestId, ShardError, Shards};
+use ranch_proto::{
+    Command, CommandKind, Coordinate, NodeId, ReplicaId, RequestId, ShardError, Shards,
+};
 use tokio::sync::watch;
 
 use crate::meta;
@@ -128,17 +129,23 @@ impl MemoryShards {
     fn interfere(&self, fault: Fault, body: &mut request::Body) {
         use request::Body;
         match (fault, body) {
-            (Fault::ForgetUpload, Body::Command(Command { commit: Some(commit), .. })) => {
+            (
+                Fault::ForgetUpload,
+                Body::Command(Command { kind: CommandKind::Commit(commit), .. }),
+            ) => {
                 commit.upload = RequestId::random().0.to_vec().into();
             }
-            (Fault::ForgetUpload, Body::Command(Command { add_parts: Some(add), .. })) => {
+            (
+                Fault::ForgetUpload,
+                Body::Command(Command { kind: CommandKind::AddParts(add), .. }),
+            ) => {
                 for part in add.parts.iter_mut().filter(|part| part.bytes.is_empty()) {
                     part.hash = vec![0; part.hash.len()].into();
                 }
             }
             (
                 Fault::Write(path, text),
-                Body::Command(Command { range: Some(range), tenant, .. }),
+                Body::Command(Command { kind: CommandKind::Range(range), tenant, .. }),
             ) => {
                 let coordinate = Coordinate::parse(path).unwrap().to_key().into();
                 self.state.lock().write(tenant, &range.phext, coordinate, text);

@@ -13,13 +13,12 @@ use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{
-    CallMethod, Command, CommandResult, LogId, MethodCalls, Op, PendingCalls, ReadReply,
-    ReadRequest, ShardEntry, TenantCalls, TenantGeneration, Usage, VersionReply, op, read_reply,
-    read_request,
+    CallMethod, CommandResult, LogId, MethodCalls, Op, PendingCalls, ReadReply, ReadRequest,
+    ShardEntry, TenantCalls, Usage, VersionReply, op, read_reply, read_request,
 };
 use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::versions::{FORMATS, Feature};
-use ranch_proto::{Directory, GroupId, RequestId, ShardError};
+use ranch_proto::{Command, CommandKind, Directory, GroupId, RequestId, ShardError};
 use ranch_raft::Entry;
 use ranch_store::{
     ApplyResult, JobAction, LeaderTime, ShardReader, StateMachine, StateOptions, StateStore, audit,
@@ -135,10 +134,11 @@ impl State {
     /// Executes a command with the settings of its tenant, as a leader does.
     pub(crate) fn admit(&mut self, mut command: Command, directory: &Directory) -> CommandResult {
         let tenant = &directory.tenants[&command.tenant];
-        command.generation.get_or_insert_default().number = tenant.generation;
-        (command.history_ms, command.quota_bytes) = (tenant.history_ms(), tenant.quota_bytes);
+        command.tenure.generation = Some(tenant.generation);
+        (command.policy.history_ms, command.policy.quota_bytes) =
+            (tenant.history_ms(), tenant.quota_bytes);
         self.version = self.entry_version.unwrap_or(directory.version());
-        let is_from_client = command.range.as_ref().is_some_and(|op| !op.continues);
+        let is_from_client = command.range_op().is_some_and(|op| !op.continues);
         let repeated = self.reader().operations().repeated_by(&command).unwrap();
         let early = repeated.filter(|_| is_from_client).or_else(|| self.wait(&command, directory));
         let result = early.unwrap_or_else(|| self.execute(command));
@@ -174,7 +174,7 @@ impl State {
     fn execute(&mut self, mut command: Command) -> CommandResult {
         let limit =
             if command.has_uploaded_file() { FILE_BYTES_MAX } else { self.scroll_max_bytes };
-        command.scroll_max_bytes = Some(limit);
+        command.policy.scroll_max_bytes = Some(limit);
         command.begins_job = command.needs_job() && self.version >= Feature::Jobs.since();
         let result = loop {
             let result = self.propose(&command);
@@ -183,8 +183,11 @@ impl State {
                 break result;
             }
         };
-        let is_part = command.stage.is_some() || command.add_parts.is_some();
-        let is_new = command.trial.is_none() && !is_part && !result.repeated_request;
+        let is_part = matches!(
+            command.kind,
+            CommandKind::Stage(_) | CommandKind::AddParts(_) | CommandKind::Trial { .. }
+        );
+        let is_new = !is_part && !result.repeated_request;
         self.applied += u64::from(is_new);
         result
     }
@@ -215,11 +218,11 @@ impl State {
 
     /// Applies a command in entries of its own, until it is not postponed.
     fn propose(&mut self, command: &Command) -> CommandResult {
-        note_applied("shard", &command.kind());
-        for op in &command.ops {
+        note_applied("shard", &command.kind);
+        for op in command.ops() {
             note_applied("op", &op.kind());
         }
-        if let Some(range) = &command.range {
+        if let Some(range) = command.range_op() {
             note_applied("range", &range.kind());
         }
         let mut attempts = (0..ATTEMPTS_MAX).map(|_| self.apply_entry(command.clone()));
@@ -266,15 +269,14 @@ impl State {
         while let Some(mut due) = reader.expiry().take_due() {
             let ops = due.operations().unwrap();
             if !ops.is_empty() {
-                self.admit(Command { ops, independent: true, ..command(due.id()) }, directory);
+                self.admit(Command::independent(due.id(), ops), directory);
                 due.continue_at_once();
             }
         }
     }
 
     pub(crate) fn purge(&mut self, tenant: &str, number: u64) {
-        let generation = Some(TenantGeneration { number, purge: true });
-        self.execute(Command { generation, ..command(tenant) });
+        self.execute(Command::purge(tenant, number));
     }
 
     /// Writes a text as another client. An empty text deletes the scroll.
@@ -286,7 +288,7 @@ impl State {
             text: text.to_owned().into(),
             ..Op::default()
         };
-        self.execute(Command { ops: vec![op], ..command(tenant) });
+        self.execute(Command::atomic(tenant, vec![op]));
     }
 
     pub(crate) fn read(&mut self, mut request: ReadRequest) -> Result<ReadReply, ShardError> {
@@ -362,11 +364,6 @@ impl State {
     fn add_calls(&self, tenant: &str, usage: &mut Usage) {
         (usage.calls_today, usage.calls) = (self.called(tenant), self.calls_of(tenant));
     }
-}
-
-fn command(tenant: &str) -> Command {
-    let request_id = RequestId::random().0.to_vec().into();
-    Command { request_id, tenant: tenant.to_owned(), ..Command::default() }
 }
 
 fn shorten_page(request: &mut ReadRequest) {

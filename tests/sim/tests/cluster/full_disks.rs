@@ -144,7 +144,7 @@ async fn flood(ranch: &Ranch, tenant: &Tenant, free: &Cell<u64>) {
 fn deletion(tenant: &Tenant, undo_account: u64) -> Request {
     let mut request = tenant.append("");
     let Some(Body::Command(command)) = &mut request.body else { panic!("not a command") };
-    command.ops[0].set_kind(op::Kind::Delete);
-    command.ancestors = Some(Box::new(KeyAncestors { undo_account, key_ids: Vec::new() }));
+    command.ops_mut()[0].set_kind(op::Kind::Delete);
+    command.author.ancestors = Some(Box::new(KeyAncestors { undo_account, key_ids: Vec::new() }));
     request
 }

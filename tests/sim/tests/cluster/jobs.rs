@@ -8,10 +8,10 @@ use ranch_proto::limit::Limit;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    CancelOperation, Command, Idempotency, ListOperations, Op, RangeOp, RangeProgress, Request,
-    range_op, read_reply, read_request, reply, request::Body,
+    CancelOperation, Idempotency, ListOperations, Op, RangeOp, RangeProgress, Request, range_op,
+    read_reply, read_request, reply, request::Body,
 };
-use ranch_proto::{Coordinate, Directory, GroupId, NodeId};
+use ranch_proto::{Command, CommandKind, Coordinate, Directory, GroupId, NodeId};
 
 use crate::optional_work::wait_until_led_by;
 use crate::ranch::{BRIEFLY, NODES, Ranch, others_than, simulate, wait_until};
@@ -25,7 +25,9 @@ const OTHER_PHEXT: &str = "notes";
 const OPERATION: Bytes = Bytes::from_static(&[7; 16]);
 
 fn batch(tenant: &Tenant) -> Request {
-    edited(tenant, |command| command.ops = vec![command.ops[0].clone(); APPENDS])
+    edited(tenant, |command| {
+        command.kind = CommandKind::ops(vec![command.ops()[0].clone(); APPENDS], false);
+    })
 }
 
 /// An append, after a change of its command.
@@ -40,9 +42,9 @@ fn create_notes(tenant: &Tenant, count: usize) -> Request {
     edited(tenant, |command| {
         let note = |n| {
             let coordinate = Coordinate::parse(&format!("n{n}")).unwrap().to_key().into();
-            Op { phext: OTHER_PHEXT.to_owned(), coordinate, ..command.ops[0].clone() }
+            Op { phext: OTHER_PHEXT.to_owned(), coordinate, ..command.ops()[0].clone() }
         };
-        command.ops = (0..count).map(note).collect();
+        command.kind = CommandKind::ops((0..count).map(note).collect(), false);
     })
 }
 
@@ -50,8 +52,8 @@ fn delete_notes(tenant: &Tenant, limit: u32) -> Request {
     edited(tenant, |command| {
         let (kind, phext) = (range_op::Kind::Delete.into(), OTHER_PHEXT.to_owned());
         let op = RangeOp { kind, phext, from: "*".to_owned(), limit, ..RangeOp::default() };
-        command.idempotency = Some(Idempotency { key: OPERATION, content: OPERATION });
-        (command.ops, command.range) = (Vec::new(), Some(Box::new(op)));
+        command.retry.idempotency = Some(Idempotency { key: OPERATION, content: OPERATION });
+        command.kind = CommandKind::Range(Box::new(op));
     })
 }
 
@@ -126,8 +128,8 @@ async fn try_delete(
         let from = Pattern::parse(pattern).unwrap().to_wire();
         let op = RangeOp { kind, phext, from, limit: 2, ..RangeOp::default() };
         let key = Bytes::from(vec![number; 16]);
-        command.idempotency = Some(Idempotency { content: key.clone(), key });
-        (command.ops, command.range) = (Vec::new(), Some(Box::new(op)));
+        command.retry.idempotency = Some(Idempotency { content: key.clone(), key });
+        command.kind = CommandKind::Range(Box::new(op));
     });
     let reply::Body::Command(result) = ranch.call(request).await else { panic!("no result") };
     result.range.map(|progress| *progress).filter(|progress| progress.operation.is_some())
@@ -173,8 +175,8 @@ fn a_waiting_operation_keeps_its_turn_until_its_client_leaves() {
         let has_begun = async |number| try_delete(ranch, &tenant, number, everything).await;
         ranch.set_fsync_ms(40);
         assert_eq!((has_begun(1).await, has_begun(2).await), (None, None));
-        let cancel = Some(Box::new(CancelOperation { id: OPERATION, only_own: false }));
-        ranch.call(edited(&tenant, |it| (it.ops, it.cancel) = (Vec::new(), cancel))).await;
+        let cancel = Box::new(CancelOperation { id: OPERATION, only_own: false });
+        ranch.call(edited(&tenant, |it| it.kind = CommandKind::Cancel(cancel))).await;
         let left = usage_of(ranch.call(tenant.usage(false)).await).scrolls;
         assert_eq!(has_begun(2).await, None, "an operation has overtaken an earlier one");
 
@@ -273,8 +275,8 @@ fn a_read_of_the_totals_waits_for_only_one_of_many_batches() {
         ranch.set_fsync_ms(20);
         let write = async |number| {
             let request = edited(&tenant, |command| {
-                let op = Op { phext: format!("flood{number}"), ..command.ops[0].clone() };
-                command.ops = vec![op; APPENDS];
+                let op = Op { phext: format!("flood{number}"), ..command.ops()[0].clone() };
+                command.kind = CommandKind::ops(vec![op; APPENDS], false);
             });
             ranch.call(request).await;
         };

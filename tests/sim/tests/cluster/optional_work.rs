@@ -13,7 +13,7 @@ use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::move_step::Step;
 use ranch_proto::schema::request::Body;
 use ranch_proto::schema::{ChangeCluster, DrainNode, TransferLeadership, reply};
-use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
+use ranch_proto::{CommandKind, Directory, GroupId, NodeId, ReplicaId};
 use tokio::time::sleep;
 
 use crate::ranch::{
@@ -343,8 +343,8 @@ fn a_move_that_fails_while_it_holds_its_tenant_backs_off() {
         let (tenant, source) = ranch.first_tenant().await;
         ranch.cluster.lose_requests(|_, _, request| {
             let Some(Body::MoveStep(command)) = &request.body else { return false };
-            let step = command.move_step.as_ref().and_then(|it| it.step.as_ref());
-            matches!(step, Some(Step::Rows(rows)) if rows.last.is_some())
+            let CommandKind::MoveStep(it) = &command.kind else { return false };
+            matches!(&it.step, Some(Step::Rows(rows)) if rows.last.is_some())
         });
         begin_move(ranch, &tenant, GroupId(2)).await;
         sleep(Duration::from_secs(16)).await;

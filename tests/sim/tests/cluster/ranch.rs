@@ -180,7 +180,7 @@ impl Ranch {
         let shards = self.cluster.shards(node).expect("the node runs");
         let request = Request { deadline_ms: limit.as_millis() as u32, ..request };
         let ops = match &request.body {
-            Some(Body::Command(command)) => command.ops.len().max(1),
+            Some(Body::Command(command)) => command.ops().len().max(1),
             _ => 1,
         };
         let call = async move { shards.call(node, request, Instant::now() + limit).await };

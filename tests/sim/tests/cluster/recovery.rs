@@ -9,7 +9,7 @@ use ranch_proto::schema::{
     entry::Payload, meta_command::Action, move_step::Step, reply, request::Body,
     tenant_move::Phase,
 };
-use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
+use ranch_proto::{CommandKind, Directory, GroupId, NodeId, ReplicaId};
 use ranch_raft::group::next_era;
 use ranch_sim::cluster::Host;
 use tokio::time::sleep;
@@ -223,7 +223,10 @@ fn an_incomplete_copy_is_set_aside_if_no_other_is_left() {
 fn ends_copy(entry: &Entry) -> bool {
     let Some(Payload::Normal(bytes)) = &entry.payload else { return false };
     let commands = ShardEntry::decode(bytes.clone()).unwrap().commands.into_iter();
-    let mut steps = commands.filter_map(|command| command.move_step?.step);
+    let mut steps = commands.filter_map(|command| match command.kind {
+        CommandKind::MoveStep(it) => it.step,
+        _ => None,
+    });
     steps.any(|step| matches!(step, Step::Rows(rows) if rows.last.is_some()))
 }
 

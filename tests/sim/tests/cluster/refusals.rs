@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ranch_chaos::Client;
+use ranch_proto::CommandKind;
 use ranch_proto::schema::request::Body;
 use ranch_sim::cluster::{ADMIN_KEY, Host};
 use tokio::time::sleep;
@@ -55,7 +56,9 @@ fn a_refusal_stops_earlier_attempts_but_not_later_ones() {
             let attempt = async |router| send(router, request, &[("idempotency-key", &key)]).await;
             ranch.cluster.lose_requests(move |from, _, request| match &request.body {
                 // A router waits for a lost part for longer than the client does.
-                Some(Body::Command(command)) => from == first && command.stage.is_none(),
+                Some(Body::Command(command)) => {
+                    from == first && !matches!(command.kind, CommandKind::Stage(_))
+                }
                 body => from == first && matches!(body, Some(Body::Meta(_))),
             });
             let (abandoned, ()) = tokio::join!(attempt(first), async {

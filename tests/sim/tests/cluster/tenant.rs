@@ -4,10 +4,10 @@ use std::cell::Cell;
 
 use ranch_placement::ShardRing;
 use ranch_proto::schema::{
-    Command, GetScroll, Op, PutTenant, ReadRequest, Request, TenantRecord, TenantUsage, Usage,
+    GetScroll, Op, PutTenant, ReadRequest, Request, TenantRecord, TenantUsage, Usage,
     meta_command::Action, op, read_reply, read_request, reply, request::Body,
 };
-use ranch_proto::{Coordinate, GroupId, NodeId, RequestId, ShardError};
+use ranch_proto::{Command, Coordinate, GroupId, NodeId, ShardError};
 
 use crate::ranch::{BRIEFLY, NODES, Ranch, request};
 
@@ -41,9 +41,7 @@ impl Tenant {
             ttl_ms,
             ..Op::default()
         };
-        let (request_id, tenant) = (RequestId::random().0.to_vec().into(), self.id.clone());
-        let command = Command { request_id, tenant, ops: vec![op], ..Command::default() };
-        request(self.group, Body::Command(command))
+        request(self.group, Body::Command(Command::atomic(&self.id, vec![op])))
     }
 
     pub fn query(&self, kind: read_request::Kind, stale: bool) -> Request {

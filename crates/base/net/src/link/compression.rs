@@ -36,7 +36,7 @@ pub(super) fn find_spans(frame: &Frame, message: &[u8], start: usize) -> Vec<Spa
             match &request.body {
                 Some(request::Body::Append(_)) => return entry_spans(message, whole),
                 Some(request::Body::Command(command) | request::Body::MoveStep(command)) => {
-                    author([command.tenant.as_bytes(), command.key_id.as_bytes()])
+                    author([command.tenant.as_bytes(), command.author.key_id.as_bytes()])
                 }
                 _ => None,
             }
@@ -105,7 +105,8 @@ fn fields(bytes: &[u8], parent: Range<usize>, number: u32) -> impl Iterator<Item
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
-    use ranch_proto::schema::{AppendRequest, Command, Entry, Op, Request, ShardEntry, entry};
+    use ranch_proto::Command;
+    use ranch_proto::schema::{AppendRequest, Entry, Op, Request, ShardEntry, entry};
 
     use super::*;
     use crate::link::envelope::encode_frame;
@@ -115,8 +116,9 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(1);
         let op = Op { text: (0..2_000).map(|_| rng.u8(b'a'..=b'p')).collect(), ..Op::default() };
         let commands = authors.map(|(tenant, key)| {
-            let (tenant, key_id) = (tenant.to_owned(), key.to_owned());
-            Command { tenant, key_id, ops: vec![op.clone()], ..Command::default() }
+            let mut command = Command::atomic(tenant, vec![op.clone()]);
+            command.author.key_id = key.to_owned();
+            command
         });
         let entry = ShardEntry { commands: commands.into(), ..ShardEntry::default() };
         let payload = Some(entry::Payload::Normal(entry.encode_to_vec().into()));

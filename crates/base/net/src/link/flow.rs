@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use ranch_proto::schema::{Command, Request, read_request, request};
+use ranch_proto::schema::{Request, read_request, request};
+use ranch_proto::{Command, CommandKind};
 use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -71,10 +72,15 @@ impl Flow {
 }
 
 fn is_small(command: &Command) -> bool {
-    command.stage.is_none()
-        && command.add_parts.as_ref().is_none_or(|add| add.parts.is_empty())
-        && command.ops.len() <= SMALL_OPS_MAX
-        && command.ops.iter().map(|op| op.text.len()).sum::<usize>() <= SMALL_BYTES_MAX
+    match &command.kind {
+        CommandKind::Stage(_) => false,
+        CommandKind::AddParts(add) => add.parts.is_empty(),
+        CommandKind::Ops(list) => {
+            list.ops.len() <= SMALL_OPS_MAX
+                && list.ops.iter().map(|op| op.text.len()).sum::<usize>() <= SMALL_BYTES_MAX
+        }
+        _ => true,
+    }
 }
 
 /// A byte budget that flows share. A flow may grow while it holds less than a fraction of the free
@@ -158,7 +164,7 @@ mod tests {
     #[test]
     fn small_commands_do_not_wait_behind_the_parts_of_an_upload() {
         let add = AddParts { parts: vec![Part::default()], ..AddParts::default() };
-        assert!(!is_small(&Command { add_parts: Some(Box::new(add)), ..Command::default() }));
+        assert!(!is_small(&Command::request("t", CommandKind::AddParts(Box::new(add)))));
     }
 
     #[test]

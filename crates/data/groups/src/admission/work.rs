@@ -8,10 +8,11 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use ranch_proto::CommandKind;
+use ranch_proto::command::OpList;
 use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::read_request::Kind;
-use ranch_proto::schema::{Command, measure_phext, move_step, op};
+use ranch_proto::schema::{measure_phext, move_step, op};
+use ranch_proto::{Command, CommandKind};
 use ranch_raft::group::SMALL_WORK_MAX;
 
 /// Work of one operation, without its text.
@@ -48,7 +49,7 @@ pub(crate) fn of_write(operations: usize, bytes: u64) -> Duration {
 /// The work of a command. For a commit, this is the work of the staged command.
 pub(crate) fn of_command(command: &Command) -> Duration {
     let bytes = || command.encoded_len() as u64;
-    match command.kind() {
+    match &command.kind {
         // A job begins like a bulk command, so that it holds nothing while these wait.
         _ if command.begins_job => SMALL_WORK_MAX + of_write(1, bytes()),
         CommandKind::JobStep(step) => of_write(1, bytes()) + Duration::from_micros(step.work_us),
@@ -69,7 +70,7 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             of_write(rows.sum(), bytes())
         }
         CommandKind::DropCopies(_) => RANGE_MIN,
-        CommandKind::ExpireHistory if !command.tenant.is_empty() => EXPIRY,
+        CommandKind::ExpireHistory { .. } if !command.tenant.is_empty() => EXPIRY,
         CommandKind::MoveStep(step) => match &step.step {
             Some(move_step::Step::Rows(moved)) => {
                 // A light piece would overtake the earlier ones, and the target would refuse it.
@@ -80,8 +81,8 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             _ => of_write(1, bytes()),
         },
         CommandKind::AddParts(add) => of_write(add.parts.len(), bytes()),
-        CommandKind::Trial(trial) => of_write(trial.ops.len(), bytes()),
-        CommandKind::Ops(ops) => {
+        CommandKind::Trial { trial, .. } => of_write(trial.ops.len(), bytes()),
+        CommandKind::Ops(OpList { ops, .. }) => {
             // An expired scroll is rarely in the cache, and the history keeps its text.
             let is_read = |kind| matches!(kind, op::Kind::Read | op::Kind::Expire);
             let reads = ops.iter().filter(|op| is_read(op.kind()) || op.new_line).count();
@@ -89,7 +90,13 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             let appends = ops.iter().filter(|op| op.kind() == op::Kind::Append).count();
             of_write(ops.len() + appends, bytes() + reads as u64 * READ_BYTES)
         }
-        _ => of_write(1, bytes()),
+        CommandKind::Stage(_)
+        | CommandKind::Cancel(_)
+        | CommandKind::Calls(_)
+        | CommandKind::ExpireHistory { .. }
+        | CommandKind::Purge
+        | CommandKind::SkipRevisions
+        | CommandKind::PrepareChanges => of_write(1, bytes()),
     }
 }
 
@@ -127,7 +134,7 @@ mod tests {
 
     fn command(operations: usize, bytes: usize) -> Command {
         let op = Op { kind: op::Kind::Write.into(), text: vec![0; bytes].into(), ..Op::default() };
-        Command { ops: vec![op; operations], ..Command::default() }
+        Command::upkeep("", CommandKind::ops(vec![op; operations], false))
     }
 
     #[test]

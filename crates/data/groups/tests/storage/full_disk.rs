@@ -11,9 +11,9 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use prost::Message as _;
 use ranch_disk::DiskSpace;
-use ranch_proto::schema::{Command, Op, ShardEntry, op};
+use ranch_proto::schema::{Op, ShardEntry, op};
 use ranch_proto::versions::FORMATS;
-use ranch_proto::{Coordinate, GroupId};
+use ranch_proto::{Command, Coordinate, GroupId};
 use ranch_raft::TypeConfig;
 use ranch_raft::convert::entry_to_apply;
 use ranch_raft::log::{LogOptions, LogStore};
@@ -66,9 +66,7 @@ fn writing(index: u64) -> Entry {
     };
     let command = Command {
         request_id: u128::from(index + 1).to_be_bytes().to_vec().into(),
-        tenant: TENANT.into(),
-        ops: vec![op],
-        ..Command::default()
+        ..Command::atomic(TENANT, vec![op])
     };
     let entry =
         ShardEntry { version: FORMATS.max, stamp_ms: index, commands: vec![command], clock: None };

@@ -1,8 +1,8 @@
 //! History budgets before `Feature::ShortCleanups`, which limited a trim by its changes and bytes
 //! instead of its work.
 
+use ranch_proto::Command;
 use ranch_proto::limit::Limit;
-use ranch_proto::schema::Command;
 use ranch_proto::versions::Feature;
 
 use crate::format::Format;
@@ -36,8 +36,8 @@ impl CountLimit {
     pub(crate) const FOR_EXPIRY: Self = Self(EXTRA_DROPPED_MAX);
 
     pub(crate) fn of(command: &Command) -> Self {
-        let usual = DROPPED_MAX + 2 * command.ops.len();
-        Self(if command.drop_history { DROPPED_TO_FREE_SPACE_MAX } else { usual })
+        let usual = DROPPED_MAX + 2 * command.ops().len();
+        Self(if command.policy.drop_history { DROPPED_TO_FREE_SPACE_MAX } else { usual })
     }
 
     pub(crate) fn allows_more(self, cost: TrimCost, freed_bytes: u64) -> bool {
@@ -49,6 +49,7 @@ impl CountLimit {
 /// The budget before cluster version 4.
 pub(crate) fn of_version_3(command: &Command, used_bytes: u64, expiry: Expiry) -> Budget {
     let bytes = command
+        .policy
         .quota_bytes
         .map_or_else(|| used_bytes.max(HISTORY_BYTES_MIN), |quota| quota / HISTORY_QUOTA_DIVISOR);
     Budget::of_command(command, Limit::HistoryBytes.of(bytes), expiry, true)

@@ -1,11 +1,12 @@
 //! Dispatches the commands of entries with an [old format](Format::is_old).
 
 use prost::Message;
+use ranch_proto::Command;
 use ranch_proto::CommandKind::{
-    self, AddParts, Commit, ExpireHistory, JobStep, MoveStep, Ops, Range, Stage, Trial,
+    AddParts, Commit, ExpireHistory, JobStep, MoveStep, Ops, Range, Stage, Trial,
 };
 use ranch_proto::ids::{RequestId, is_tenant_id};
-use ranch_proto::schema::{Command, CommandResult, OpStatus, ShardEntry};
+use ranch_proto::schema::{CommandResult, OpStatus, ShardEntry};
 use ranch_proto::versions::Feature;
 
 use super::copies;
@@ -47,14 +48,14 @@ impl ShardMachine {
     pub(crate) fn apply_old_command(
         &mut self,
         command: &Command,
-        kind: CommandKind<'_>,
+
         id: Option<RequestId>,
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
         let (format, tenant) = (self.executor.format(), command.tenant.as_str());
         let lacks = |feature| !format.has(feature);
-        let is_early = match kind {
+        let is_early = match &command.kind {
             JobStep(step) => lacks(Feature::Jobs) && self.jobs.expecting(tenant, step).is_some(),
             _ if id.is_none() => false,
             Range(_) => lacks(Feature::TextRows),
@@ -66,19 +67,17 @@ impl ShardMachine {
             AddParts(_) => lacks(Feature::Parts),
             _ => false,
         };
-        match (kind, id) {
+        match (&command.kind, id) {
             _ if is_early => Ok(postponed()),
-            _ if format.has(Feature::TextRows) => {
-                self.apply_command(command, kind, id, time, batch)
-            }
-            (ExpireHistory, _) | (Trial(_), Some(_)) => Ok(CommandResult::default()),
+            _ if format.has(Feature::TextRows) => self.apply_command(command, id, time, batch),
+            (ExpireHistory { .. }, _) | (Trial { .. }, Some(_)) => Ok(CommandResult::default()),
             (MoveStep(it), _) if it.step.is_some() && it.attempt > 0 && is_tenant_id(tenant) => {
                 Ok(single_status(OpStatus::OpHeld))
             }
             // These run within their entry, even if the leader has asked for a job.
             (Commit(commit), Some(id)) => self.run_staged(command, id, commit, time, batch),
             (Ops(_), Some(id)) => self.run(command, id, time, batch),
-            _ => self.apply_command(command, kind, id, time, batch),
+            _ => self.apply_command(command, id, time, batch),
         }
     }
 

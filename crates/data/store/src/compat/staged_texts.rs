@@ -5,8 +5,9 @@
 //! that is repeated after the commit therefore begins a new upload, and cannot touch the scroll.
 
 use ranch_proto::ids::RequestId;
-use ranch_proto::schema::{Command, CommandResult, Op, StageCommit, StagePart, op::Kind};
+use ranch_proto::schema::{CommandResult, Op, StageCommit, StagePart, op::Kind};
 use ranch_proto::sizes::{SCROLL_MAX, UPLOADED_PIECE_BYTES, WHOLE_MAX};
+use ranch_proto::{Command, CommandKind};
 
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
@@ -29,7 +30,7 @@ pub(crate) fn commit(
         return Ok(answer_without_parts(&shard.dedup, command));
     };
     let op = Op { kind: Kind::Write.into(), text: text.start.clone(), restored: None, ..write };
-    let whole = Command { ops: vec![op], commit: None, ..command.clone() };
+    let whole = command.with_kind(CommandKind::ops(vec![op], false));
     shard.executor.staged_text = Some(text);
     let result = shard.run(&whole, id, time, batch)?;
     let keeps_parts = shard.executor.staged_text.take().is_none();

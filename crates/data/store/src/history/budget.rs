@@ -2,8 +2,8 @@
 //!
 //! The budget never rejects a write, and the history does not count towards a quota.
 
+use ranch_proto::Command;
 use ranch_proto::limit::Limit;
-use ranch_proto::schema::Command;
 
 use crate::compat::budgets::{CountLimit, WRITTEN_BYTES_MAX};
 use crate::db::read::meter::ROW_WORK;
@@ -118,7 +118,7 @@ impl Budget {
             let for_rows = changes.saturating_mul(VERSION_COST).min(quota / ROWS_QUOTA_DIVISOR);
             (quota / HISTORY_QUOTA_DIVISOR).max(if quota < ROWS_QUOTA_MIN { 0 } else { for_rows })
         };
-        let bytes = command.quota_bytes.map_or_else(
+        let bytes = command.policy.quota_bytes.map_or_else(
             || bytes_without_quota(peak_bytes),
             |quota| quota.saturating_sub(used_bytes).saturating_add(margin(quota)),
         );
@@ -128,7 +128,7 @@ impl Budget {
     /// The budget while a restore takes several steps. The restored scrolls and the versions that
     /// they replace must not evict the versions that later steps need.
     pub(crate) fn pinned(command: &Command, peak_bytes: u64, expiry: Expiry) -> Self {
-        let bytes = command.quota_bytes.unwrap_or(0).max(peak_bytes).max(HISTORY_BYTES_MIN);
+        let bytes = command.policy.quota_bytes.unwrap_or(0).max(peak_bytes).max(HISTORY_BYTES_MIN);
         let expiry = expiry.keeping(Some(u64::MAX));
         Self::of_command(command, bytes.saturating_mul(PINNED_FACTOR), expiry, false)
     }
@@ -158,11 +158,11 @@ impl Budget {
         expiry: Expiry,
         is_legacy: bool,
     ) -> Self {
-        let bytes = if command.drop_history { 0 } else { bytes };
+        let bytes = if command.policy.drop_history { 0 } else { bytes };
         let count_limit = CountLimit::of(command);
-        let operations = command.ops.len() as u64;
+        let operations = command.ops().len() as u64;
         let of_quota = |quota: u64| (quota / RESERVE_QUOTA_DIVISOR).min(bytes / 2);
-        let reserve = command.quota_bytes.map_or(bytes / RESERVE_DIVISOR, of_quota);
+        let reserve = command.policy.quota_bytes.map_or(bytes / RESERVE_DIVISOR, of_quota);
         Self { bytes, reserve, expiry, count_limit, is_legacy, operations, ..Self::NONE }
     }
 

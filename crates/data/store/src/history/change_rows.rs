@@ -22,7 +22,8 @@
 //! in parts. Each row has the first form that can express it.
 
 use prost::Message as _;
-use ranch_proto::schema::{ChangeDetails, Command, Op};
+use ranch_proto::command::Author;
+use ranch_proto::schema::{ChangeDetails, Op};
 use ranch_proto::sizes::WHOLE_MAX;
 
 use crate::error::StateError;
@@ -116,24 +117,26 @@ pub(crate) enum VersionText<'a> {
 }
 
 impl<'a> Details<'a> {
-    /// Encodes the details of the change that an operation makes. The new version has these
-    /// attributes, and the replaced one had the deadline `replaced_expires_ms`.
+    /// Encodes the details of the change that an operation makes, within the bulk operation with
+    /// this `mark`, if any. The new version has these attributes, and the replaced one had the
+    /// deadline `replaced_expires_ms`.
     pub(crate) fn encode(
-        command: &Command,
+        author: &Author,
+        mark: u64,
         op: &Op,
         attributes: FileAttributes,
         replaced_expires_ms: u64,
     ) -> Vec<u8> {
         let details = ChangeDetails {
             cause: op.cause,
-            key_id: command.key_id.clone(),
+            key_id: author.key_id.clone(),
             origin: op.origin.clone(),
             replaced_expires_ms,
             media_type: op.media_type.clone(),
             reverts_to: op.reverts_to,
             attributes: attributes.to_wire(),
-            operation: command.range.as_ref().map_or(0, |range| range.mark),
-            ancestors: command.ancestors.clone(),
+            operation: mark,
+            ancestors: author.ancestors.clone(),
             shared_bytes: 0,
             unshared_bytes: 0,
             undone: op.undone.clone(),

@@ -20,8 +20,9 @@ use std::sync::Arc;
 
 use prost::Message;
 use ranch_platform::host;
+use ranch_proto::Command;
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::{Cause, ChangeDetails, Command, KeyAncestors};
+use ranch_proto::schema::{Cause, ChangeDetails, KeyAncestors};
 use ranch_proto::sizes::CHUNK_BYTES;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -72,7 +73,7 @@ pub(crate) struct WholeShare {
 }
 
 pub(crate) fn whole_share(command: &Command, usage: &UsageRow) -> WholeShare {
-    let (bytes, overhead_divisor) = match command.quota_bytes {
+    let (bytes, overhead_divisor) = match command.policy.quota_bytes {
         Some(quota) => (quota.max(SHARE_BYTES_MIN), 1),
         None => (bytes_without_quota(usage.peak_bytes()), OVERHEAD_DIVISOR),
     };
@@ -133,7 +134,7 @@ impl Change {
 impl UndoTotals {
     /// Notes that a command has shortened a scroll's life when the tenant had this revision.
     pub(crate) fn add_touch(&mut self, command: &Command, revision: u64) {
-        let key = xxh3_64(command.key_id.as_bytes());
+        let key = xxh3_64(command.author.key_id.as_bytes());
         if key != self.touching_key {
             (self.touching_key, self.earlier_touched_at) = (key, self.touched_at);
         }

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::Command;
+use ranch_proto::schema::DropCopies;
+use ranch_proto::{Command, CommandKind};
 
 use crate::compat::copies::CopyRow;
 use crate::db::store::StateStore;
@@ -30,7 +31,9 @@ pub(crate) fn commands(
     now_ms: u64,
     is_freeing: bool,
 ) -> Result<Vec<Command>, StateError> {
-    let command = |tenant: &str, copies: &[u64]| Command::drop_copies(tenant, copies.to_vec());
+    let command = |tenant: &str, copies: &[u64]| {
+        Command::upkeep(tenant, CommandKind::DropCopies(DropCopies { copies: copies.to_vec() }))
+    };
     let malformed = |source| StateError::Key { what: "copy", source };
     // For each tenant, whether it is still copying, and its copies.
     let mut tenants: BTreeMap<String, (bool, Vec<u64>)> = BTreeMap::new();

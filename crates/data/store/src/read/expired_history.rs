@@ -1,8 +1,8 @@
 //! Finds the tenants whose earlier versions have expired. Writes drop such versions, so these are
 //! tenants that have stopped writing.
 
+use ranch_proto::Command;
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::Command;
 
 use crate::db::store::StateStore;
 use crate::db::totals::totals_rows::UsageRow;
@@ -53,7 +53,7 @@ pub(crate) fn commands(
         if totals.history_bytes > 0 && !is_pinned {
             let command = command(keys::read_usage(key).map_err(malformed)?);
             let oldest = [totals.history_since_ms, usage.contents.protected_since_ms()];
-            if oldest.into_iter().any(|it| expiry.keeping(command.history_ms).is_due(it)) {
+            if oldest.into_iter().any(|it| expiry.keeping(command.policy.history_ms).is_due(it)) {
                 commands.push(command);
             }
         }

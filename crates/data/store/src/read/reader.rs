@@ -9,14 +9,15 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_proto::Command;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::schema::{
-    ChangesReply, Command, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll,
-    GetVersion, Inventory, ListChanges, ListParts, ListPhexts, ListVersions, ManyReply, PartReply,
-    PartsReply, PhextInfo, PhextsReply, ReadReply, ReadRequest, ScanReply, ScanScrolls, ScopeRule,
-    Scroll, SearchReply, SearchScrolls, TenantFence, Usage, VersionReply, VersionsReply,
-    read_reply, read_request,
+    ChangesReply, CountScrolls, CountsReply, GetMany, GetPart, GetReply, GetScroll, GetVersion,
+    Inventory, ListChanges, ListParts, ListPhexts, ListVersions, ManyReply, PartReply, PartsReply,
+    PhextInfo, PhextsReply, ReadReply, ReadRequest, ScanReply, ScanScrolls, ScopeRule, Scroll,
+    SearchReply, SearchScrolls, TenantFence, Usage, VersionReply, VersionsReply, read_reply,
+    read_request,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::parts_of;

@@ -12,11 +12,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use ranch_proto::Command;
 use ranch_proto::CommandKind::{
-    Cancel, Commit, JobStep, MoveStep, Ops, Purge, Range, SkipRevisions, Stage, Trial,
+    Cancel, Commit, JobStep, MoveStep, Ops, Purge, SkipRevisions, Stage, Trial,
 };
 use ranch_proto::schema::job::Phase;
-use ranch_proto::schema::{Command, Job, ReadRequest, range_op};
+use ranch_proto::schema::{Job, ReadRequest, range_op};
 use ranch_proto::spans::Spans;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -65,7 +66,8 @@ impl OpenJob {
 
     /// Whether the job belongs to the operation or request with this idempotency key.
     pub(crate) fn has_key(&self, key: &[u8]) -> bool {
-        let idempotency = self.row.command.as_ref().and_then(|first| first.idempotency.as_ref());
+        let idempotency =
+            self.row.command.as_ref().and_then(|first| first.retry.idempotency.as_ref());
         idempotency.is_some_and(|it| it.key == key)
     }
 
@@ -111,14 +113,14 @@ impl OpenJob {
     }
 
     fn blocks(&self, command: &Command, spans: &Spans, may_disturb: bool) -> bool {
-        match (self.row.phase(), command.kind()) {
+        match (self.row.phase(), &command.kind) {
             // A recovery proposes its entries only once.
             (_, SkipRevisions | JobStep(_)) => false,
             (_, Stage(part)) => self.row.upload == part.upload,
             (Phase::WholeTenant, _) | (_, MoveStep(_) | Purge | Cancel(_)) => true,
             _ if command.begins_job && self.excludes(command) => true,
             (Phase::DryRun, _) => false,
-            (Phase::Checking | Phase::Disturbed, Ops(_) | Commit(_) | Trial(_))
+            (Phase::Checking | Phase::Disturbed, Ops(_) | Commit(_) | Trial { .. })
                 if may_disturb && !command.begins_job =>
             {
                 false
@@ -130,10 +132,9 @@ impl OpenJob {
     /// Whether the job of a command must not begin, whatever its spans are.
     fn excludes(&self, command: &Command) -> bool {
         // Between two restores, the history gets back within its budget.
-        let is_restore =
-            matches!(command.kind(), Range(op) if op.kind() == range_op::Kind::Restore);
+        let is_restore = command.range_op().is_some_and(|op| op.kind() == range_op::Kind::Restore);
         self.has_request_id(&command.request_id)
-            || command.idempotency.as_ref().is_some_and(|it| self.has_key(&it.key))
+            || command.retry.idempotency.as_ref().is_some_and(|it| self.has_key(&it.key))
             || (is_restore && self.row.keeps_history)
     }
 }

@@ -9,8 +9,9 @@
 
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, CommandResult, ListOperations, RangeProgress};
+use ranch_proto::schema::{CommandResult, ListOperations, RangeProgress};
 use ranch_proto::spans::Spans;
+use ranch_proto::{Command, CommandKind};
 
 use super::operations::{OperationId, ShardOperations};
 use super::range::answer;
@@ -27,9 +28,9 @@ impl Footprint {
     /// `None` unless the command may begin an operation that changes scrolls.
     #[must_use]
     pub fn of(command: &Command) -> Option<Self> {
-        let op = command.range.as_ref()?;
+        let op = command.range_op()?;
         let changes_scrolls = !op.dry_run && op.kind() != Kind::EraseHistory;
-        (changes_scrolls && !op.continues && !command.restoring).then(|| {
+        (changes_scrolls && !op.continues && !command.policy.restoring).then(|| {
             let all = Spans::of_command(command);
             Self { changed: all.changed(), all }
         })
@@ -46,15 +47,16 @@ impl ShardOperations {
     /// A running operation that must end before the command's operation can begin.
     pub fn conflicting(&self, command: &Command) -> Result<Option<OperationId>, StateError> {
         let mut others = self.ids(&command.tenant);
-        others.retain(|id| command.idempotency.as_ref().is_none_or(|own| own.key != id[..]));
+        others.retain(|id| command.retry.idempotency.as_ref().is_none_or(|own| own.key != id[..]));
         if others.is_empty() {
             return Ok(None);
         }
         let Some(own) = Footprint::of(command) else { return Ok(None) };
         for id in others {
             let row = self.get(&command.tenant, &id)?;
-            let range = row.and_then(|row| row.operation?.op).map(Box::new);
-            let other = Footprint::of(&Command { range, ..Command::default() });
+            let Some(op) = row.and_then(|row| row.operation?.op) else { continue };
+            let kind = CommandKind::Range(Box::new(op));
+            let other = Footprint::of(&Command { kind, ..Command::default() });
             if other.is_some_and(|other| other.conflicts_with(&own)) {
                 return Ok(Some(id));
             }
@@ -64,7 +66,7 @@ impl ShardOperations {
 
     /// Whether a command repeats an operation that has ended, and only gets its stored result.
     pub fn has_result(&self, command: &Command) -> Result<bool, StateError> {
-        let Some(idempotency) = &command.idempotency else { return Ok(false) };
+        let Some(idempotency) = &command.retry.idempotency else { return Ok(false) };
         let list = ListOperations { id: idempotency.key.clone(), key_id: String::new() };
         let found = self.list(&command.tenant, &list)?.operations.pop();
         Ok(found.is_some_and(|it| matches!(it.state(), State::Done | State::Cancelled)))

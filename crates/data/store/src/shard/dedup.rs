@@ -6,7 +6,7 @@
 //!
 //! No window is long enough for every retry, so the window also records the last entry that it has
 //! forgotten. A command names an entry that had been applied before the router first sent it
-//! (`Command::sent_after`), so all copies of the command are applied by later entries. If one of
+//! (`Retry::sent_after`), so all copies of the command are applied by later entries. If one of
 //! these entries may be forgotten, the command is refused. So a command applies at most once,
 //! however late its copies arrive, and clocks only decide how long it can be retried.
 

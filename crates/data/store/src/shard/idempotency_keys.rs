@@ -12,9 +12,9 @@ pub(crate) mod attempts;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ranch_proto::Command;
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::Limit;
-use ranch_proto::schema::Command;
 
 use crate::db::apply::component::Component;
 use crate::db::apply::machine::{BATCH_ALIGNMENT, SHORT_ALIGNMENT};
@@ -62,7 +62,7 @@ impl KeyRow {
 
 /// The idempotency key of a command and the hash of its request, if they are well-formed.
 pub(super) fn key_of(command: &Command) -> Option<([u8; 16], [u8; 16])> {
-    let idempotency = command.idempotency.as_ref()?;
+    let idempotency = command.retry.idempotency.as_ref()?;
     Some((idempotency.key[..].try_into().ok()?, idempotency.content[..].try_into().ok()?))
 }
 

@@ -22,13 +22,15 @@ use bytes::Bytes;
 use claim::Verdict;
 use prost::Message as _;
 use ranch_platform::host;
+use ranch_proto::command::OpList;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::step_plan::Action;
 use ranch_proto::schema::{
-    Command, CommandResult, Job, JobCursor, JobState, JobStep, RangeProgress, StepPlan,
+    CommandResult, Job, JobCursor, JobState, JobStep, RangeProgress, StageCommit, StepPlan,
 };
 use ranch_proto::spans::Spans;
+use ranch_proto::{Command, CommandKind};
 use rows::{JobRows, Jobs};
 
 use super::dedup::DedupWindow;
@@ -86,23 +88,20 @@ impl JobHandler<'_> {
             // The leader has not learnt the cluster version at which its predecessor began a job.
             return Ok(postponed());
         }
-        let (upload, length, encoded) = match &command.commit {
-            Some(commit) if self.staging.hand_over(tenant, commit, batch) => {
+        let (upload, length, encoded) = match &command.kind {
+            CommandKind::Commit(commit) if self.staging.hand_over(tenant, commit, batch) => {
                 (commit.upload.clone(), commit.length, Vec::new())
             }
-            Some(_) => return Ok(answer_without_parts(self.dedup, command)),
-            None => {
+            CommandKind::Commit(_) => return Ok(answer_without_parts(self.dedup, command)),
+            _ => {
                 let encoded = command.encode_to_vec();
                 (Bytes::copy_from_slice(&id.0), encoded.len() as u64, encoded)
             }
         };
-        let mut without_names = Command { ops: Vec::new(), range: None, ..command.clone() };
-        if let Some(commit) = &mut without_names.commit {
-            commit.spans = None;
-        }
+
         let mut job = Job {
             id: time.index,
-            command: Some(without_names),
+            command: Some(without_names(command)),
             upload,
             length,
             age_ms: time.age_ms,
@@ -133,7 +132,7 @@ impl JobHandler<'_> {
     }
 
     fn first_phase(&self, command: &Command) -> Phase {
-        match &command.range {
+        match command.range_op() {
             _ if !self.executor.format().stores_operations() => Phase::WholeTenant,
             Some(op) if op.dry_run => Phase::DryRun,
             Some(_) => Phase::Checking,
@@ -187,7 +186,7 @@ impl JobHandler<'_> {
         let context = StepContext {
             used_before: usage.used_bytes(),
             used_after: plan.used_after,
-            is_checked: !command.independent,
+            is_checked: !command.is_independent(),
             read_bytes: job.read_bytes,
             keeps_history: range_steps::reads_history(command, &usage) && plan.range_end.is_none(),
             needs_trim: job.deferred_trims > 0,
@@ -256,6 +255,19 @@ impl JobHandler<'_> {
         }
         Ok(CommandResult { job: JobState::JobOpen.into(), ..first_answer(results) })
     }
+}
+
+/// The form of a command that its job's row stores: without the names of any scrolls.
+fn without_names(command: &Command) -> Command {
+    command.with_kind(match &command.kind {
+        CommandKind::Ops(list) => {
+            CommandKind::Ops(OpList { ops: Vec::new(), totals: list.totals.clone(), ..*list })
+        }
+        CommandKind::Commit(commit) => {
+            CommandKind::Commit(Box::new(StageCommit { spans: None, ..(**commit).clone() }))
+        }
+        _ => CommandKind::default(),
+    })
 }
 
 fn in_state(state: JobState) -> CommandResult {

@@ -5,13 +5,12 @@
 //! apply it. Only then does the router send the command to the target. See decision 041.
 
 use ranch_platform::host;
-use ranch_proto::CommandKind;
-use ranch_proto::ShardError;
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::schema::{
-    Command, CommandResult, MoveStep, MovedRow, MovedRows, OpStatus, TenantFence, move_step::Step,
-    op, tenant_fence::State,
+    CommandResult, MoveStep, MovedRow, MovedRows, OpStatus, TenantFence, move_step::Step, op,
+    tenant_fence::State,
 };
+use ranch_proto::{Command, CommandKind, ShardError};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::scroll_executor::generation_of;
@@ -29,10 +28,10 @@ impl ShardMachine {
     pub(super) fn intercept_for_move(
         &mut self,
         command: &Command,
-        kind: CommandKind<'_>,
+
         time: EntryTime,
     ) -> Option<CommandResult> {
-        match kind {
+        match command.kind {
             CommandKind::Calls(_) | CommandKind::SkipRevisions | CommandKind::JobStep(_) => {
                 return None;
             }
@@ -44,10 +43,10 @@ impl ShardMachine {
         self.staging.begin_command(fence.upload_offset);
         // The leader's own commands name no generation. They apply to whichever tenant's rows the
         // shard has.
-        let tenure = command.generation.map_or(u64::MAX, |_| tenure_of(command));
+        let tenure = command.tenure.generation.map_or(u64::MAX, |_| tenure_of(command));
         let is_final = match fence.check(tenure) {
-            _ if kind == CommandKind::Purge => return None,
-            _ if command.superseded => true,
+            _ if matches!(command.kind, CommandKind::Purge) => return None,
+            _ if command.tenure.superseded => true,
             Ok(()) => return None,
             Err(error) => error == ShardError::Moving { is_final: true },
         };
@@ -63,10 +62,10 @@ impl ShardMachine {
     fn answer_after_move(&self, command: &Command, time: EntryTime) -> CommandResult {
         // The progress of an operation on many scrolls has moved with the tenant, so its steps can
         // be sent again.
-        let id = dedup_id(command).filter(|_| command.range.is_none());
+        let id = dedup_id(command).filter(|_| command.range_op().is_none());
         if let Some(first) = id.and_then(|id| self.dedup.find(&id)) {
             let mut repeated = repeated_answer_without_texts(first);
-            for (op, result) in command.ops.iter().zip(&mut repeated.results) {
+            for (op, result) in command.ops().iter().zip(&mut repeated.results) {
                 // The text has moved to another shard with the tenant.
                 if op.kind() == op::Kind::Read && result.status == OK && result.revision != 0 {
                     result.set_status(OpStatus::OpAborted);
@@ -76,7 +75,7 @@ impl ShardMachine {
             return repeated;
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
-        let is_too_old = command.sent_after.is_some_and(forgotten);
+        let is_too_old = command.retry.sent_after.is_some_and(forgotten);
         single_status(if is_too_old { OpStatus::OpTooOld } else { OpStatus::OpMoved })
     }
 
@@ -264,7 +263,7 @@ impl ShardMachine {
 }
 
 fn tenure_of(command: &Command) -> u64 {
-    generation_of(command).max(command.arrived.unwrap_or(0))
+    generation_of(command).max(command.tenure.arrived.unwrap_or(0))
 }
 
 /// The hash of all rows of an attempt so far. `before` is the hash of the rows that precede `rows`.

@@ -13,11 +13,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_proto::Command;
+use ranch_proto::command::Author;
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, LinkEdits, ListOperations, Operation, OperationsReply,
-    RangeOp, RangeProgress, range_op,
+    CommandResult, Idempotency, LinkEdits, ListOperations, Operation, OperationsReply, RangeOp,
+    RangeProgress, range_op,
 };
 
 use super::idempotency_keys::{IdempotencyKeys, Lookup};
@@ -67,12 +69,12 @@ impl ShardOperations {
         &self,
         command: &Command,
     ) -> Result<Option<RangeProgress>, StateError> {
-        command.idempotency.as_ref().map_or(Ok(None), |it| self.get(&command.tenant, &it.key))
+        command.retry.idempotency.as_ref().map_or(Ok(None), |it| self.get(&command.tenant, &it.key))
     }
 
     /// The result of a client's command that repeats a running operation.
     pub fn repeated_by(&self, command: &Command) -> Result<Option<CommandResult>, StateError> {
-        let content = command.idempotency.as_ref().map_or(&[][..], |it| &it.content[..]);
+        let content = command.retry.idempotency.as_ref().map_or(&[][..], |it| &it.content[..]);
         let running = self.of_command(command)?.filter(|it| has_content(it, content));
         Ok(running.map(|it| CommandResult { repeated_request: true, ..answer(as_running(it)) }))
     }
@@ -91,14 +93,11 @@ impl ShardOperations {
         let Operation { id, content, op, key_id, ancestors, .. } =
             *progress.operation.ok_or(MALFORMED)?;
         let op = op.ok_or(MALFORMED)?;
+        let op = RangeOp { limit: op.limit_after(state), continues: true, ..op };
         Ok(Some(Command {
             request_id: Bytes::copy_from_slice(&request_id.0),
-            tenant: tenant.to_owned(),
-            idempotency: Some(Idempotency { key: id, content }),
-            key_id,
-            ancestors,
-            range: Some(Box::new(RangeOp { limit: op.limit_after(state), continues: true, ..op })),
-            ..Command::default()
+            author: Author { key_id, ancestors },
+            ..Command::range(tenant, op, Idempotency { key: id, content })
         }))
     }
 
@@ -201,11 +200,11 @@ pub(super) fn first_row(
     started_ms: u64,
 ) -> Option<RangeProgress> {
     let (op, Idempotency { key, content }) =
-        command.range.as_deref().zip(command.idempotency.clone())?;
+        command.range_op().zip(command.retry.idempotency.clone())?;
     // A move with links or with a list takes a single job, so no later command needs them.
     let links = op.links.as_ref().map(|_| LinkEdits::default());
     let op = RangeOp { links, listed: op.listed.as_ref().map(|_| <_>::default()), ..op.clone() };
-    let (key_id, ancestors) = (command.key_id.clone(), command.ancestors.clone());
+    let Author { key_id, ancestors } = command.author.clone();
     let operation = Operation { id: key, content, op: Some(op), key_id, started_ms, ancestors };
     let operation = Some(Box::new(operation));
     Some(RangeProgress { operation, ..stored.cloned().unwrap_or_default() })

@@ -1,15 +1,17 @@
 //! The quota of a tenant's storage. It comes with each command, so that all replicas enforce the
 //! same one.
 
-use ranch_proto::schema::Command;
+use ranch_proto::Command;
 
 /// Whether a tenant that stores this many bytes exceeds the quota of the command.
 pub(super) fn is_over_quota(command: &Command, storage_bytes: u64) -> bool {
-    command.quota_bytes.is_some_and(|quota| storage_bytes > quota)
+    command.policy.quota_bytes.is_some_and(|quota| storage_bytes > quota)
 }
 
 /// A command whose quota leaves room for the tenant's usage to change by `growth` bytes.
-pub(super) fn without_growth(command: Command, growth: i64) -> Command {
-    let quota_bytes = command.quota_bytes.map(|quota| quota.saturating_sub_signed(growth));
-    Command { quota_bytes, ..command }
+pub(super) fn without_growth(mut command: Command, growth: i64) -> Command {
+    if let Some(quota) = &mut command.policy.quota_bytes {
+        *quota = quota.saturating_sub_signed(growth);
+    }
+    command
 }

@@ -24,9 +24,10 @@ use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    CancelOperation, Command, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress,
+    CancelOperation, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress,
 };
 use ranch_proto::versions::Feature;
+use ranch_proto::{Command, CommandKind};
 
 use super::dedup::DedupWindow;
 use super::idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
@@ -63,13 +64,16 @@ struct CommandOutline {
 
 /// Whether a command reads its tenant's rows from the database, which lacks those of the batch.
 pub(super) fn reads_rows(command: &Command) -> bool {
-    command.range.is_some() || command.drop_copies.is_some() || command.cancel.is_some()
+    matches!(
+        command.kind,
+        CommandKind::Range(_) | CommandKind::DropCopies(_) | CommandKind::Cancel(_)
+    )
 }
 
 /// Whether an encoded entry has a command that [`reads_rows`].
 pub(super) fn entry_reads_rows(payload: &[u8]) -> bool {
     let merged = EntryOutline::decode(payload).ok().and_then(|entry| entry.commands);
-    merged.is_some_and(|command| command.range.or(command.drop_copies).or(command.cancel).is_some())
+    merged.is_some_and(|it| it.range.or(it.drop_copies).or(it.cancel).is_some())
 }
 
 /// Whether a command must be postponed because `first` is the first in its entry that reads rows.
@@ -174,7 +178,7 @@ impl RangeHandler<'_> {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let Some((op, (key, content))) = command.range.as_deref().zip(key_of(command)) else {
+        let Some((op, (key, content))) = command.range_op().zip(key_of(command)) else {
             return Ok(single_status(OpStatus::OpInvalid));
         };
         if op.kind() == Kind::Restore && progress.is_running() && !op.dry_run {
@@ -221,7 +225,7 @@ impl RangeHandler<'_> {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        let key_id = if cancel.only_own { command.key_id.as_str() } else { "" };
+        let key_id = if cancel.only_own { command.author.key_id.as_str() } else { "" };
         let running = self.operations.get(&command.tenant, &cancel.id)?;
         let Some(mut progress) = running.filter(|it| operations::was_begun_by(it, key_id)) else {
             return Ok(single_status(OpStatus::OpOk));
@@ -306,7 +310,7 @@ fn check(command: &Command, op: &RangeOp) -> Option<([u8; 16], [u8; 16])> {
         || (command.begins_job && op.kind() == Kind::Move && op.phext == op.to_phext);
     let has_limit = (op.limit > 0 || op.dry_run) && op.limit <= ATOMIC_SCROLLS_MAX;
     let is_valid = has_phexts && may_edit && has_limit;
-    key_of(command).filter(|_| is_valid && !command.restoring)
+    key_of(command).filter(|_| is_valid && !command.policy.restoring)
 }
 
 /// Whether the next command with the same key continues from this progress.

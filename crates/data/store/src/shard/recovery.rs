@@ -1,7 +1,8 @@
 //! Lets a tenant continue after its shard has lost the end of its log.
 
+use ranch_proto::Command;
 use ranch_proto::ids::is_tenant_id;
-use ranch_proto::schema::{Command, TenantGeneration, tenant_fence::State};
+use ranch_proto::schema::tenant_fence::State;
 
 use super::ShardMachine;
 use super::scroll_executor::generation_of;
@@ -31,8 +32,7 @@ impl ShardMachine {
         let of_job =
             self.jobs.generation(&command.tenant).filter(|it| *it < generation_of(command));
         if let Some(number) = of_job.or(self.earlier_generation(command)?) {
-            let generation = Some(TenantGeneration { number, purge: true });
-            self.purge(&Command { generation, ..command.clone() }, batch)?;
+            self.purge(&command.tenant, number, batch)?;
         }
         self.executor.tenants.skip_revisions(&command.tenant, generation_of(command), stamp_ms)
     }

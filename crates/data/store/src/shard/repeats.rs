@@ -4,7 +4,8 @@
 //! then from [`super::kept_reads`]. If a text is gone, its read answers `OP_ABORTED` rather than a
 //! later text.
 
-use ranch_proto::schema::{Command, CommandResult, Op, OpResult, OpStatus, op::Kind as OpKind};
+use ranch_proto::Command;
+use ranch_proto::schema::{CommandResult, Op, OpResult, OpStatus, op::Kind as OpKind};
 
 use super::outcome::Outcome;
 use super::scroll_executor::ScrollExecutor;
@@ -16,12 +17,12 @@ pub(super) fn repeat_answer(
     command: &Command,
     outcome: &Outcome,
 ) -> Result<CommandResult, StateError> {
-    if outcome.ops().len() != command.ops.len() {
+    if outcome.ops().len() != command.ops().len() {
         // A different command with the same request id, so not a retry.
         return Ok(refuse(command, OpStatus::OpInvalid));
     }
-    let mut results = Vec::with_capacity(command.ops.len());
-    for (op, first) in command.ops.iter().zip(outcome.ops()) {
+    let mut results = Vec::with_capacity(command.ops().len());
+    for (op, first) in command.ops().iter().zip(outcome.ops()) {
         let mut result = first.result();
         let read = op.kind == i32::from(OpKind::Read) && result.status == OK;
         if read && result.revision != 0 {

@@ -31,8 +31,9 @@ pub use op_runner::READ_BYTES_MAX;
 use op_runner::{OpRunner, is_atomic, valid_kind};
 use plan_run::PlanRun;
 use ranch_proto::ids::{GroupId, is_tenant_id};
-use ranch_proto::schema::{AddParts, Command, CommandResult, Op, OpResult, OpStatus, op::Kind};
+use ranch_proto::schema::{AddParts, CommandResult, Op, OpResult, OpStatus, op::Kind};
 use ranch_proto::sizes::WHOLE_MAX;
+use ranch_proto::{Command, CommandKind};
 use retention::Retention;
 use scroll_loader::ScrollLoader;
 use transaction::Transaction;
@@ -155,7 +156,7 @@ impl ScrollExecutor {
         command: &Command,
         batch: &mut ApplyBatch,
     ) -> Result<bool, StateError> {
-        if self.format().is_too_old_for(&command.ops) || self.clocks.lacks_time(command) {
+        if self.format().is_too_old_for(command.ops()) || self.clocks.lacks_time(command) {
             return Ok(false);
         }
         self.loader.prepare(command, &self.tenants.usage(&command.tenant)?, batch)
@@ -168,7 +169,7 @@ impl ScrollExecutor {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<Vec<OpResult>, StateError> {
-        if let [op] = &command.ops[..]
+        if let [op] = command.ops()
             && op.uploaded.is_some()
             && op.kind() == Kind::Write
         {
@@ -191,7 +192,7 @@ impl ScrollExecutor {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<Vec<OpResult>, StateError> {
-        if command.restoring {
+        if command.policy.restoring {
             self.begin_restore(command, batch)?;
         }
         let transaction = self.begin(command, time.stamp_ms, is_atomic(command))?;
@@ -211,7 +212,7 @@ impl ScrollExecutor {
         // An upload that the command adopts must end first.
         if usage.contents.reserved_bytes > 0
             && usage.used_bytes() > used_before
-            && command.ops.iter().all(|op| op.uploaded.is_none())
+            && command.ops().iter().all(|op| op.uploaded.is_none())
         {
             self.uploads.evict(history, command, time.stamp_ms)?;
         }
@@ -253,10 +254,11 @@ impl ScrollExecutor {
             let history = &mut self.histories.of(tenant, &mut self.tenants, batch)?;
             self.retention.drop_before_restore(history, command)?;
         }
-        if let Some(&totals) = command.totals.as_deref() {
+        let CommandKind::Ops(list) = &command.kind else { return Ok(()) };
+        if let Some(&totals) = list.totals.as_deref() {
             self.tenants.restore(tenant, totals, generation_of(command), format)?;
         }
-        command.expiry_clock_ms.map_or(Ok(()), |time_ms| self.clocks.continue_at(tenant, time_ms))
+        list.expiry_clock_ms.map_or(Ok(()), |time_ms| self.clocks.continue_at(tenant, time_ms))
     }
 
     /// Executes a plan whose quota has been checked. `copies` has the row and the text of the copy
@@ -283,7 +285,8 @@ impl ScrollExecutor {
         }
         let shared: Vec<_> = texts.iter().flatten().map(|text| text.rows.contents).collect();
         run.load_texts(&texts, &mut self.loader, &self.histories.rows, batch)?;
-        let transaction = self.begin(run.command(), time.stamp_ms, false)?;
+        let mark = command.range_op().map_or(0, |range| range.mark);
+        let transaction = self.begin(run.command(), time.stamp_ms, false)?.within_operation(mark);
         let used_before = transaction.usage().used_bytes();
         run.execute(OpRunner::new(transaction, step.as_deref()), texts, &copy_rows, batch)?;
         run.note_sources(self.move_sources(tenant), batch)?;
@@ -291,7 +294,8 @@ impl ScrollExecutor {
             self.tenants.share_padded_scrolls(tenant)?;
         }
         // The history's budget depends on the quota, and on the number of operations.
-        let whole = Command { quota_bytes: command.quota_bytes, ..run.into_command() };
+        let mut whole = run.into_command();
+        whole.policy.quota_bytes = command.policy.quota_bytes;
         let history = &mut self.histories.of(tenant, &mut self.tenants, batch)?;
         let loaded = self.retention.record(history, &whole, used_before, step, time.expiry)?;
         self.loader.load.add(loaded);
@@ -327,7 +331,7 @@ impl ScrollExecutor {
         stamp_ms: u64,
     ) -> Result<Result<u64, Vec<OpResult>>, StateError> {
         // The size of an append on a new line depends on the text before it.
-        let omits_texts = !command.ops.iter().any(|op| op.new_line);
+        let omits_texts = !command.ops().iter().any(|op| op.new_line);
         self.loader.scrolls.omits_texts = omits_texts;
         self.loader.preload_for_check(command, &self.tenants.usage(&command.tenant)?)?;
         let mut runner = OpRunner::new(self.begin(command, stamp_ms, false)?, None);
@@ -336,7 +340,7 @@ impl ScrollExecutor {
         }
         let results = runner.run_all(&mut None)?;
         runner.commit();
-        if !command.independent && !results.iter().all(is_done) {
+        if !command.is_independent() && !results.iter().all(is_done) {
             return Ok(Err(results));
         }
         Ok(Ok(self.tenants.usage(&command.tenant)?.used_bytes()))
@@ -402,7 +406,7 @@ impl ScrollExecutor {
             return Ok(());
         }
         let history = &mut self.histories.of(tenant, &mut self.tenants, batch)?;
-        self.retention.expire(history, time.expiry.keeping(command.history_ms))
+        self.retention.expire(history, time.expiry.keeping(command.policy.history_ms))
     }
 
     /// Whether the key of a command may change nothing, because its account is full.
@@ -489,7 +493,7 @@ impl Component for ScrollExecutor {
 
 /// The generation of the tenant that a command is for.
 pub(super) fn generation_of(command: &Command) -> u64 {
-    command.generation.map_or(0, |generation| generation.number)
+    command.tenure.generation.unwrap_or(0)
 }
 
 fn done(revision: u64, bytes: u64) -> OpResult {

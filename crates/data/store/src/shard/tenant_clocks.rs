@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::{Command, Op, op::Kind};
+use ranch_proto::schema::{Op, op::Kind};
+use ranch_proto::{Command, CommandKind};
 
 use crate::db::apply::component::Component;
 use crate::db::store::StateStore;
@@ -86,8 +87,8 @@ impl TenantClocks {
     /// need not be reverted either, because it only makes an undo list more scrolls.
     pub(super) fn add_touch(&mut self, command: &Command, revision: u64) -> Result<(), StateError> {
         let (slot, mut clock) = self.find(&command.tenant)?;
-        let ancestors = command.ancestors.iter().flat_map(|it| &it.key_ids);
-        ancestors.chain([&command.key_id]).for_each(|id| clock.add_touch(id, revision));
+        let ancestors = command.author.ancestors.iter().flat_map(|it| &it.key_ids);
+        ancestors.chain([&command.author.key_id]).for_each(|id| clock.add_touch(id, revision));
         self.rows.set(slot, clock);
         Ok(())
     }
@@ -113,9 +114,9 @@ impl TenantClocks {
                 || op.expires_ms > 0
                 || matches!(op.kind(), Kind::Touch | Kind::Expire)
         };
+        let CommandKind::Ops(list) = &command.kind else { return false };
         !self.has_time
-            && (command.expiry_clock_ms.is_some_and(|ms| ms > 0)
-                || command.ops.iter().any(needs_time))
+            && (list.expiry_clock_ms.is_some_and(|ms| ms > 0) || list.ops.iter().any(needs_time))
     }
 
     /// Makes the expiry clock of a tenant from another shard continue at `time_ms`, the value that

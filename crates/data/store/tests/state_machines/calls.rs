@@ -2,9 +2,10 @@
 
 use ranch_proto::calls::DAY_MS;
 use ranch_proto::schema::{
-    CallMethod, Command, ListUsages, MethodCalls, ReadRequest, TenantCalls, UsagesReply,
-    read_reply, read_request,
+    CallMethod, ListUsages, MethodCalls, ReadRequest, TenantCalls, UsagesReply, read_reply,
+    read_request,
 };
+use ranch_proto::{Command, CommandKind};
 use ranch_store::keys::{self, Kind};
 
 use crate::support::{GROUP, Replica, TENANT, entry, write};
@@ -17,7 +18,7 @@ fn report(pairs: &[(&str, CallMethod, u64)]) -> Command {
         calls: vec![MethodCalls { method: (*method).into(), count: *count }],
         ..TenantCalls::default()
     });
-    Command { calls: calls.collect(), ..Command::default() }
+    Command::upkeep("", CommandKind::Calls(calls.collect()))
 }
 
 fn page(replica: &Replica, after: &str, limit: u32) -> UsagesReply {

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use proptest::prelude::*;
 use ranch_proto::schema::{
-    Change, ChangeKind, ChangesReply, Command, CommandResult, GetVersion, ListChanges,
-    ListVersions, Op, OpStatus, ShardEntry, VersionReply, get_version::At, op::Kind,
+    Change, ChangeKind, ChangesReply, CommandResult, GetVersion, ListChanges, ListVersions, Op,
+    OpStatus, ShardEntry, VersionReply, get_version::At, op::Kind,
 };
 use ranch_proto::sizes::PIECE_BYTES;
 use ranch_proto::versions::Feature;
+use ranch_proto::{Command, CommandKind};
 use ranch_store::{PREPARED_SCROLLS_MAX, ReadError, VERSION_COST};
 
 use crate::support::*;
@@ -46,7 +47,7 @@ impl Log {
 
     /// Records what a command has changed, according to its answers.
     pub fn record(&mut self, stamp_ms: u64, command: &Command, answer: &CommandResult) {
-        for (op, result) in command.ops.iter().zip(&answer.results) {
+        for (op, result) in command.ops().iter().zip(&answer.results) {
             if result.status() != OpStatus::OpOk || result.revision <= self.last() {
                 continue;
             }
@@ -234,10 +235,9 @@ fn any_entries() -> impl Strategy<Value = Vec<ShardEntry>> {
     prop::collection::vec((commands, prop::bool::weighted(0.4)), 1..12).prop_map(|entries| {
         let stamps = (1_000..).step_by(10);
         let entries = stamps.zip(entries).map(|(stamp_ms, (commands, is_upgraded))| {
-            let commands = commands.into_iter().map(|(ops, independent)| Command {
-                independent,
-                scroll_max_bytes: Some(64 << 20),
-                ..command(ops)
+            let commands = commands.into_iter().map(|(ops, independent)| {
+                Command::request(TENANT, CommandKind::ops(ops, independent))
+                    .with_scroll_max(64 << 20)
             });
             let entry = if is_upgraded { entry } else { entry_without_text_rows };
             entry(stamp_ms, commands.collect())
@@ -269,7 +269,7 @@ proptest! {
 
 /// Writes with a quota, which also limits the history.
 pub fn within(quota_bytes: u64, ops: Vec<Op>) -> Command {
-    Command { quota_bytes: Some(quota_bytes), scroll_max_bytes: Some(64 << 20), ..command(ops) }
+    command(ops).with_quota(quota_bytes).with_scroll_max(64 << 20)
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn a_deletion_drops_the_history_if_a_disk_is_full() {
     replica.op(delete(PLACES[0]));
     replica.op(write(PLACES[1], "x"));
     assert!(replica.reader().history_bytes() > 1_000 * VERSION_COST);
-    replica.run(9_000, Command { drop_history: true, ..command(vec![delete(PLACES[1])]) });
+    replica.run(9_000, command(vec![delete(PLACES[1])]).dropping_history());
     assert_eq!(replica.reader().history_bytes(), 0);
     assert!(version(&replica, &Bytes::from(key(PLACES[1])), At::Revision(1_002), 0).dropped);
 }
@@ -356,7 +356,7 @@ fn missed_deletions_are_noticed() {
     replica.run(3, command(vec![delete(&places[4_096])]));
     let all = all_changes(&replica, ListChanges { limit: 0, ..old.clone() });
     assert_eq!(all.len(), 4_097, "the history has more deletions than their rows");
-    replica.run(4, Command { drop_history: true, ..command(vec![delete(&places[4_097])]) });
+    replica.run(4, command(vec![delete(&places[4_097])]).dropping_history());
     let reply = page(&replica, &ListChanges { after: 4_101, ..old.clone() });
     assert_eq!((reply.too_old, reply.revision), (true, 8_198));
     assert!(!page(&replica, &ListChanges { after: 4_102, ..old.clone() }).too_old);
@@ -395,8 +395,7 @@ fn no_change_is_lost_between_pages_that_are_full_of_texts() {
 fn a_successor_of_a_purged_tenant_has_no_history() {
     let mut replica = Replica::new();
     let large = "x".repeat(2 * PIECE_BYTES);
-    let large =
-        Command { scroll_max_bytes: None, ..of(3, command(vec![write(PLACES[0], &large)])) };
+    let large = of(3, command(vec![write(PLACES[0], &large)])).with_scroll_max(None);
     replica.run(1, large);
     replica.run(2, of(3, command(vec![write(PLACES[0], "old"), delete(PLACES[0])])));
     let reply = page(&replica, &ListChanges::default());
@@ -427,7 +426,7 @@ fn old_entry(stamp_ms: u64, ops: Vec<Op>) -> ShardEntry {
 }
 
 fn prepare(stamp_ms: u64) -> ShardEntry {
-    entry(stamp_ms, vec![Command { prepare_changes: true, ..Command::default() }])
+    entry(stamp_ms, vec![Command::upkeep("", CommandKind::PrepareChanges)])
 }
 
 /// Scrolls from before changes were recorded get their change rows step by step, whatever happens

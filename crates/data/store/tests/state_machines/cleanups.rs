@@ -1,7 +1,8 @@
 //! R14: however much has expired or must be dropped, one entry cleans up only a little of it, and
 //! the following entries do the rest.
 
-use ranch_proto::schema::{Command, Idempotency, ShardEntry};
+use ranch_proto::Command;
+use ranch_proto::schema::{Idempotency, ShardEntry};
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::keys::Kind;
 use ranch_store::{DEDUP_WINDOW_MS, IDEMPOTENCY_MS, STEP_MAX_MS};
@@ -52,7 +53,7 @@ fn expired_idempotency_keys_are_deleted_little_by_little_also_after_a_restart() 
     let keyed = |number: u128| {
         let (key, content) = (number.to_be_bytes().to_vec().into(), vec![1; 16].into());
         let idempotency = Some(Idempotency { key, content });
-        Command { idempotency, ..command(vec![write("notes/a", "x")]) }
+        command(vec![write("notes/a", "x")]).with_idempotency(idempotency)
     };
     for (version, interval, expected) in
         [(UNLIMITED, 256, &[2_500][..]), (FORMATS.max, 16, &[1_024, 1_024, 452])]
@@ -95,7 +96,7 @@ fn history_bytes(replica: &mut Replica) -> u64 {
 fn an_entry_drops_few_expired_versions_and_fewer_large_ones() {
     for (count, bytes, dropped_max) in [(6_000, 2, 2_000), (2_000, 4_000, 500)] {
         let (mut replica, each) = with_versions(count, bytes);
-        let expire = Command { expire_history: true, history_ms: Some(1), ..command(Vec::new()) };
+        let expire = Command::expire_history(TENANT, Some(1));
         let step = |replica: &mut Replica| {
             apply(replica, FORMATS.max, START + 5_000, vec![expire.clone(); 10]);
         };
@@ -111,7 +112,7 @@ fn a_history_beyond_its_budget_is_dropped_faster_but_not_at_once() {
     let mut numbers = 0..500;
     let step = |replica: &mut Replica| {
         let deletion = delete(&format!("notes/{:03}", numbers.next().unwrap()));
-        replica.run(START, Command { drop_history: true, ..command(vec![deletion]) });
+        replica.run(START, command(vec![deletion]).dropping_history());
     };
     let removed = removed_by_steps(&mut replica, history_bytes, step);
     assert!((4_096..8_192).contains(&(removed[0] / each)), "{removed:?}");

@@ -9,8 +9,8 @@ use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{
-    Change, Command, ListChanges, MeasurePhext, MeasureProgress, Op, PhextSize, ReadRequest,
-    ScanScrolls, ScopeRule, read_reply, read_request,
+    Change, ListChanges, MeasurePhext, MeasureProgress, Op, PhextSize, ReadRequest, ScanScrolls,
+    ScopeRule, read_reply, read_request,
 };
 use rocksdb::perf::PerfMetric;
 
@@ -127,7 +127,7 @@ fn sizes_equal_those_of_a_scan_after_any_changes() {
     }
     // The journal no longer has this change.
     let deletion = command(vec![delete(&scan(&replica, &[])[700].0.to_string())]);
-    replica.run(1_000, Command { drop_history: true, ..deletion });
+    replica.run(1_000, deletion.dropping_history());
     assert_sizes(&replica);
     let named = scan(&replica, &["notes/"]).into_iter().map(|(at, _)| delete(&at.to_string()));
     apply_all(&mut replica, named);
@@ -330,7 +330,8 @@ fn both_directions_list_the_last_change_of_each_scroll() {
             };
             let (scroll, is_deletion) = ((phext, op.coordinate.clone()), op.text.is_empty());
             let drop_history = is_dropped && (1_200..1_300).contains(&number);
-            let command = Command { drop_history, ..command(vec![in_phext(phext, op)]) };
+            let mut command = command(vec![in_phext(phext, op)]);
+            command.policy.drop_history = drop_history;
             let result = &replica.run(1_000, command).results[0];
             if !is_deletion || result.bytes > 0 {
                 newest.insert(scroll, result.revision);

@@ -1,9 +1,10 @@
 //! What a full history keeps.
 
+use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
+use ranch_proto::schema::ListVersions;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, ListVersions};
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::keys::Kind as Row;
 
@@ -143,7 +144,7 @@ fn a_newcomer_survives_scratch_files_or_promises_no_undo() {
 #[test]
 fn an_undo_by_key_brings_back_protected_deletions() {
     let mut leader = Leader::with_quota(QUOTA);
-    let by_agent = |command| Command { key_id: "agent".to_owned(), ..command };
+    let by_agent = |command: Command| command.by_key("agent");
     let undo_agent = |at, skip_lost| {
         range(Kind::Restore, "*", |op| {
             (op.at, op.skip_lost, op.authors) = (at, skip_lost, vec!["agent".to_owned()]);

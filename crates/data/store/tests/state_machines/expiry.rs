@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use ranch_platform::boot_clock::BootClocks;
+use ranch_proto::Command;
 use ranch_proto::schema::{
-    Cause, Command, GetScroll, KeyAncestors, ListChanges, ListVersions, Op, OpResult, OpStatus,
-    Origin, ReadRequest, Scroll, ShardEntry, op::Kind, read_reply, read_request,
+    Cause, GetScroll, KeyAncestors, ListChanges, ListVersions, Op, OpResult, OpStatus, Origin,
+    ReadRequest, Scroll, ShardEntry, op::Kind, read_reply, read_request,
 };
 use ranch_store::{
     ApplyResult, EXPIRY_GRACE_MS, ShardReader, StateMachine, StateStore, is_postponed,
 };
 
 use crate::support::{
-    GROUP, PHEXT, TENANT, append, at_revision, command, delete, entry, key, normal, options, read,
-    real_disk, rows, write,
+    CommandBuilder as _, GROUP, PHEXT, TENANT, append, at_revision, command, delete, entry, key,
+    normal, options, read, real_disk, rows, write,
 };
 
 const YEAR_MS: u64 = 365 * 86_400_000;
@@ -79,7 +80,7 @@ impl Node {
             let (tenant, ops) = (due.id().to_owned(), due.operations().unwrap());
             if !ops.is_empty() {
                 commands.push((tenant.clone(), ops.len()));
-                let results = self.propose(Command { tenant, independent: true, ..command(ops) });
+                let results = self.propose(Command::independent(tenant, ops));
                 assert!(results.iter().all(|result| result.bytes > 0), "{results:?}");
                 self.pass(1);
                 due.continue_at_once();
@@ -114,8 +115,7 @@ fn touch(path: &str, ttl_ms: u64) -> Op {
 #[test]
 fn expiry_is_a_deletion_with_a_cause() {
     let mut node = Node::new();
-    let signed =
-        Command { key_id: "k-1".into(), ..command(vec![expiring(5_000, write("a", "x"))]) };
+    let signed = command(vec![expiring(5_000, write("a", "x"))]).by_key("k-1");
     assert_eq!(node.propose(signed)[0].ttl_ms, 5_000);
     node.pass(3_000);
     assert_eq!((node.ttl_ms("a"), node.op(read("a")).ttl_ms), (Some(2_000), 2_000));
@@ -148,7 +148,7 @@ fn the_details_of_a_change_outlive_the_history() {
     node.op(Op { cause: Cause::Restore.into(), ..delete("gone") });
     for _ in 0..10 {
         node.wall_ms += 86_400_000;
-        node.propose(Command { expire_history: true, ..command(Vec::new()) });
+        node.propose(Command::expire_history(TENANT, None));
     }
     assert_eq!(node.reader.history_bytes(), 0);
     let list = ListChanges { after: 1, ..ListChanges::default() };
@@ -240,10 +240,7 @@ fn many_scrolls_expire_in_steps_between_those_of_other_tenants() {
     let mut node = Node::new();
     let many = (0..300).map(|number| expiring(1_000, write(&format!("n/{number}"), "x")));
     node.propose(command(many.collect()));
-    node.propose(Command {
-        tenant: "ann".into(),
-        ..command(vec![expiring(1_500, write("a", "x"))])
-    });
+    node.propose(Command::atomic("ann", vec![expiring(1_500, write("a", "x"))]));
     node.pass(5_000);
     let expected = [(TENANT, 128), ("ann", 1), (TENANT, 128), (TENANT, 44)];
     assert_eq!(node.expire(), expected.map(|(tenant, count)| (tenant.to_owned(), count)));
@@ -311,11 +308,11 @@ fn a_deadline_is_postponed_until_the_leader_sends_its_clock() {
 
 #[test]
 fn an_expiry_keeps_the_version_if_another_key_has_set_the_deadline() {
-    let by = |undo_account: u64, op: Op| Command {
-        key_id: format!("k-{undo_account}"),
-        ancestors: Some(Box::new(KeyAncestors { key_ids: Vec::new(), undo_account })),
-        quota_bytes: Some(1 << 20),
-        ..command(vec![op])
+    let by = |undo_account: u64, op: Op| {
+        command(vec![op])
+            .by_key(&format!("k-{undo_account}"))
+            .with_ancestors(KeyAncestors { key_ids: Vec::new(), undo_account })
+            .with_quota(1 << 20)
     };
     for (touchers, is_kept) in [([1, 1], false), ([2, 2], true), ([2, 1], true)] {
         let mut node = Node::new();
@@ -331,7 +328,7 @@ fn an_expiry_keeps_the_version_if_another_key_has_set_the_deadline() {
         let history_bytes = |node: &Node| node.reader.usage(TENANT).unwrap().history_bytes;
         let before = history_bytes(&node);
         let ops = node.reader.expiry().take_due().unwrap().operations().unwrap();
-        node.propose(Command { quota_bytes: Some(1 << 20), independent: true, ..command(ops) });
+        node.propose(command(ops).with_quota(1 << 20).independently());
         assert!(node.scroll("note").is_none());
         assert_eq!(history_bytes(&node) > before + 4_000, is_kept, "{touchers:?}");
     }

@@ -2,10 +2,10 @@
 //! export without one.
 
 use ranch_proto::backup::Digest;
-use ranch_proto::schema::{Command, ExportBase, Op, OpStatus, ShardEntry, op::Kind};
+use ranch_proto::schema::{ExportBase, Op, OpStatus, ShardEntry, op::Kind};
 use ranch_store::{ExportPiece, ShardExport, StateError};
 
-use crate::support::{GROUP, Replica, append, block_on, command, delete, entry, in_parts, write};
+use crate::support::*;
 
 const NOTES: usize = 2_400;
 
@@ -66,7 +66,7 @@ fn tenant() -> Replica {
         replica.run(500, command(ops.to_vec()));
     }
     let large = write("notes/1200.txt", &"y".repeat(9 << 20));
-    for part in in_parts(&Command { scroll_max_bytes: Some(64 << 20), ..command(vec![large]) }) {
+    for part in in_parts(&command(vec![large]).with_scroll_max(64 << 20)) {
         replica.run(500, part);
     }
     replica
@@ -78,7 +78,7 @@ fn only_changed_chunks_are_read() {
     let mut previous = back_up(&replica, &Backup::default()).unwrap();
     assert!(previous.read >= 6, "{}", previous.read);
     // With a quota of 0, the history keeps nothing.
-    let without_history = |op| Command { quota_bytes: Some(0), ..command(vec![op]) };
+    let without_history = |op| command(vec![op]).with_quota(0);
     for (case, change) in [
         ("a write", command(vec![write(&at(700), "new")])),
         ("a new first scroll", command(vec![write("a", "new")])),

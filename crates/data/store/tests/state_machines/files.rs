@@ -4,8 +4,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{
-    Command, GetMany, GetScroll, GetVersion, Op, OpStatus, ReadRequest, ScanScrolls, Scroll,
-    ShardEntry, read_reply, read_request,
+    GetMany, GetScroll, GetVersion, Op, OpStatus, ReadRequest, ScanScrolls, Scroll, ShardEntry,
+    read_reply, read_request,
 };
 use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::versions::Feature;
@@ -88,7 +88,7 @@ fn invalid_files_are_refused_and_early_ones_postponed() {
 fn empty_files_count_towards_the_quota() {
     let mut replica = Replica::new();
     let ops = ["e/1", "e/2", "e/3"].map(|path| file(path, "a/b", b"")).to_vec();
-    let limited = Command { quota_bytes: Some(2 * SCROLL_COST), independent: true, ..command(ops) };
+    let limited = command(ops).with_quota(2 * SCROLL_COST).independently();
     let results = replica.run(1, limited).results;
     assert_eq!(results, [ok(1, 0), ok(2, 0), refused(OpStatus::OpQuotaExceeded, 0)]);
     assert_eq!(replica.op(write("e/1", "")).media_type, "a/b");

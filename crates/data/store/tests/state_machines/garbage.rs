@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
 use ranch_disk::DiskSpace;
+use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::{Command, Op, OpStatus, ShardEntry, TenantGeneration};
+use ranch_proto::schema::{Op, OpStatus, ShardEntry};
 use ranch_proto::versions::Feature;
 use ranch_store::{StateOptions, StateStore, keys};
 use xxhash_rust::xxh3::xxh3_128;
@@ -48,7 +49,7 @@ fn at(n: u64) -> String {
 /// Applies an operation that makes no scroll larger. With a quota of 0, the history keeps nothing.
 fn replace(replica: &mut Replica, op: Op) {
     let stamp_ms = 1_000 + replica.next;
-    let answer = replica.run(stamp_ms, Command { quota_bytes: Some(0), ..command(vec![op]) });
+    let answer = replica.run(stamp_ms, command(vec![op]).with_quota(0));
     assert_eq!(answer.results[0].status(), OpStatus::OpOk);
 }
 
@@ -230,13 +231,12 @@ pub(crate) fn erase(replica: &Replica, free_bytes: u64, texts: &[String]) {
 /// Writes texts of another tenant, and purges that tenant after each text has shared a file with
 /// one of [`TENANT`].
 fn write_and_purge(replica: &mut Replica, texts: &[String]) {
-    let other = |ops| Command { tenant: "ann".into(), ..command(ops) };
+    let other = |ops| Command::atomic("ann", ops);
     for (n, secret) in (TEXTS..).zip(texts) {
         replica.run(1, other(vec![write(&at(n % 2), secret)]));
         write_all(replica, n..=n, 0);
     }
-    let generation = Some(TenantGeneration { number: 0, purge: true });
-    replica.run(2, Command { generation, ..other(Vec::new()) });
+    replica.run(2, Command::purge("ann", 0));
     replica.store().flush().unwrap();
     assert!(texts.iter().all(|text| is_on_disk(replica, text)));
 }
@@ -465,8 +465,8 @@ fn a_snapshot_erases_all_replaced_rows_if_their_marks_are_unknown() {
 #[test]
 fn an_erasure_spares_blob_files_with_only_live_texts_of_its_tenant() {
     let mut replica = quiet_replica();
-    let other = |op| Command { tenant: "ann".into(), quota_bytes: Some(0), ..command(vec![op]) };
-    replica.run(1, Command { quota_bytes: None, ..other(write("a", &text(1 << 40))) });
+    let other = |op| Command::atomic("ann", vec![op]).with_quota(0);
+    replica.run(1, other(write("a", &text(1 << 40))).with_quota(None));
     write_all(&mut replica, 0..20, 0);
     replica.run(2, other(delete("a")));
     replica.store().compact_all();
@@ -564,7 +564,7 @@ fn a_snapshot_erases_only_for_the_tenants_whose_erasures_it_skips() {
     target.store().compact_all();
     let archive = blob_files(&target);
     assert!(metric(target.store(), "ranch_rocksdb_blob_garbage_bytes") > 0.0);
-    let of_ann = |command| Command { tenant: "ann".into(), ..command };
+    let of_ann = |command: Command| command.for_tenant("ann");
     source.run(3_000, of_ann(command(vec![write("setup", &secret)])));
     pull(&source, &mut target);
     assert!(target.store().pending_erasure().unwrap().is_none(), "nothing was erased");

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use ranch_proto::schema::{
-    Command, ListChanges, Op, ResolveMoment, Restored, RestoredTotals, ShardEntry, get_version::At,
+    ListChanges, Op, ResolveMoment, Restored, RestoredTotals, ShardEntry, get_version::At,
     read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
@@ -176,12 +176,10 @@ fn a_short_retention_holds_after_a_jump_in_either_direction() {
 fn nothing_is_known_about_the_time_between_a_backup_and_its_restore() {
     let (mut replica, restored_ms) = (Replica::new(), START + DAY);
     let restored = Some(Restored { revision: 5, created_ms: START, modified_ms: START });
-    let totals =
-        Some(Box::new(RestoredTotals { revision: restored_ms * 1_000, last_write_ms: START }));
-    let restoring = |command| Command { restoring: true, ..command };
+    let totals = RestoredTotals { revision: restored_ms * 1_000, last_write_ms: START };
     let scroll = Op { restored, ..write(SECRET, "backup") };
-    replica.run(restored_ms, restoring(command(vec![scroll])));
-    replica.run(restored_ms, restoring(Command { totals, ..command(Vec::new()) }));
+    replica.run(restored_ms, command(vec![scroll]).restoring());
+    replica.run(restored_ms, setting_totals(totals).restoring());
     for is_replaced in [false, true] {
         if is_replaced {
             replica.run(restored_ms + HOUR, command(vec![write(SECRET, "new")]));
@@ -203,7 +201,7 @@ fn nothing_is_known_about_the_time_between_a_backup_and_its_restore() {
 fn check_mass_deletion(notes: usize, length: usize, quota_bytes: Option<u64>) {
     let mut replica = Replica::new();
     let (place, text) = (|n| format!("notes/n{n}"), "x".repeat(length));
-    let limited = |op| Command { quota_bytes, ..command(vec![op]) };
+    let limited = |op| command(vec![op]).with_quota(quota_bytes);
     for n in 0..notes {
         replica.run(START, limited(write(&place(n), &text)));
     }

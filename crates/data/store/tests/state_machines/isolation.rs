@@ -2,9 +2,10 @@
 //! requested scrolls.
 
 use bytes::Bytes;
+use ranch_proto::Command;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::schema::{
-    Command, CountScrolls, GetMany, GetScroll, ListChanges, ListPhexts, Op, ReadRequest, ScanReply,
+    CountScrolls, GetMany, GetScroll, ListChanges, ListPhexts, Op, ReadRequest, ScanReply,
     ScanScrolls, TenantUsage, read_reply, read_request::Kind,
 };
 use ranch_store::ReadError;
@@ -26,7 +27,7 @@ fn filled() -> Replica {
                 ops.push(Op { phext: phext.into(), ..write(coordinate, &text) });
             }
         }
-        replica.run(1, Command { tenant: tenant.into(), ..command(ops) });
+        replica.run(1, Command::atomic(tenant, ops));
     }
     replica
 }
@@ -41,7 +42,7 @@ fn phexts_are_listed_in_pages_of_limited_size() {
     let mut replica = filled();
     let names: Vec<_> = (0..3_000).map(|number| format!("{number:0200}")).collect();
     let ops = names.iter().map(|name| Op { phext: name.clone(), ..write(COORDINATES[0], "x") });
-    replica.run(2, Command { tenant: "a-a".into(), ..command(ops.collect()) });
+    replica.run(2, Command::atomic("a-a", ops.collect()));
     let page = |list| {
         let request = ReadRequest {
             tenant: "a-a".into(),

@@ -6,11 +6,11 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, JobState, ListChanges, ListedMoves, OpStatus, ReadRequest,
-    ResolveMoment, ScanScrolls, listed_moves, read_reply, read_request,
+    CommandResult, JobState, ListChanges, ListedMoves, OpStatus, ReadRequest, ResolveMoment,
+    ScanScrolls, listed_moves, read_reply, read_request,
 };
 use ranch_proto::versions::{FORMATS, Feature};
-use ranch_proto::{Coordinate, Pattern};
+use ranch_proto::{Command, Coordinate, Pattern};
 use ranch_store::{JobAction, is_postponed};
 
 use crate::changes::text_at;
@@ -157,7 +157,7 @@ fn a_job_and_another_write_never_share_the_last_room() {
     for is_job_first in [true, false] {
         let mut leader = with_notes(FORMATS.max);
         let quota = 2 * leader.replica.reader().usage(TENANT).unwrap().storage_bytes;
-        let limited = |command| Command { quota_bytes: Some(quota), ..command };
+        let limited = |command: Command| command.with_quota(quota);
         let id = leader.begin(&limited(a_to_b(Kind::Copy)));
         if is_job_first {
             leader.take_step(id);
@@ -204,7 +204,7 @@ fn no_moment_between_the_steps_shows_half_of_a_job() {
 #[test]
 fn the_present_is_not_the_middle_of_a_job_that_has_trimmed_the_history() {
     let mut leader = with_notes(FORMATS.max);
-    let id = leader.begin(&Command { drop_history: true, ..a_to_b(Kind::Move) });
+    let id = leader.begin(&a_to_b(Kind::Move).dropping_history());
     leader.take_step(id);
     let now = read_request::Kind::Moment(ResolveMoment { revision: u64::MAX, time_ms: None });
     let reply = leader.replica.reader().read(&request(now)).unwrap();
@@ -231,9 +231,9 @@ fn other_writes_drop_no_version_that_a_restore_needs() {
     let id = leader.begin(&restore("a/", 4));
     while leader.take_step(id).is_some() {
         leader.now_ms += 5_000;
-        let forgetful = |command| Command { history_ms: Some(0), ..command };
+        let forgetful = |command: Command| command.with_history_ms(0);
         leader.propose(&forgetful(command(vec![write("c", "oats")])));
-        leader.propose(&forgetful(Command { expire_history: true, ..command(Vec::new()) }));
+        leader.propose(&Command::expire_history(TENANT, Some(0)));
     }
     assert_eq!(paths(&leader, None), format!("{NOTES} c"));
     assert_eq!(paths(&leader, Some(4)), "dropped");

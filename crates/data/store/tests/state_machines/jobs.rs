@@ -5,7 +5,8 @@ use std::time::Duration;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, JobState, Op, OpStatus, ReadRequest, ShardEntry};
+use ranch_proto::schema::{JobState, Op, OpStatus, ReadRequest, ShardEntry};
+use ranch_proto::{Command, CommandKind};
 use ranch_store::{ShardExport, is_postponed};
 
 use crate::parts_support::{Leader, MIB};
@@ -29,7 +30,7 @@ fn a_batch_in_steps_has_the_results_of_one_entry() {
     let mut ops = notes("a", 100);
     ops.extend([write("w", &long), append("w", &long), append("a/n1", &long), append("x", &long)]);
     ops.extend([at_revision(3, append("a/n2", "!")), read("a/n2"), delete("a/n3")]);
-    let batch = Command { scroll_max_bytes: Some(64 << 20), ..command(ops) };
+    let batch = command(ops).with_scroll_max(64 << 20);
     let (mut leader, mut at_once) = (Leader::new(), Replica::new());
     assert_eq!(leader.run(&batch).results, at_once.run(1, batch.clone()).results);
     for path in ["w", "x", "a/n1", "a/n2", "a/n3"] {
@@ -75,7 +76,7 @@ fn each_step_may_have_another_leader() {
             let is_open = leader.replica.reader().jobs().has_any(TENANT);
             assert_eq!(is_visible(&leader), !is_open);
             assert_eq!(is_postponed(&leader.propose(&command(vec![read(held)]))), is_open);
-            let other = Command { tenant: "ann".into(), ..command(vec![write("a", "b")]) };
+            let other = Command::atomic("ann", vec![write("a", "b")]);
             assert_eq!(leader.propose(&other).results[0].status(), OpStatus::OpOk);
         }
         assert!(steps > 2, "{steps} steps");
@@ -99,7 +100,7 @@ fn the_memory_of_a_move_does_not_grow_with_its_paths_and_texts() {
 #[test]
 fn a_restore_leaves_the_history_within_its_budget() {
     let (mut leader, quota) = (Leader::new(), 12_000_000);
-    let limited = |command| Command { quota_bytes: Some(quota), ..command };
+    let limited = |command: Command| command.with_quota(quota);
     leader.run(&limited(command(notes("a", 4_000))));
     leader.run(&limited(command(notes("a", 4_001))));
     assert_eq!(leader.run(&limited(restore("a/", NOTES))).range.unwrap().state(), State::Done);
@@ -115,7 +116,7 @@ fn a_recovery_in_the_middle_does_not_break_later_conditions() {
     let last = at_revision(NOTES, write(&format!("a/n{}", NOTES - 1), "end"));
     let id = leader.begin(&command([notes("a", 10), vec![last]].concat()));
     leader.take_step(id);
-    leader.propose(&Command { skip_revisions: true, ..command(Vec::new()) });
+    leader.propose(&Command::request(TENANT, CommandKind::SkipRevisions));
     leader.finish_job(id);
     assert_eq!(leader.replica.text(&format!("a/n{}", NOTES - 1)).unwrap(), "end");
 }
@@ -125,7 +126,7 @@ fn a_recovery_skips_revisions_for_the_first_job_of_a_successor() {
     let mut leader = Leader::new();
     leader.propose(&purge(1));
     let id = leader.begin(&of(2, command(notes("a", 10))));
-    leader.propose(&of(1, Command { skip_revisions: true, ..command(Vec::new()) }));
+    leader.propose(&of(1, Command::request(TENANT, CommandKind::SkipRevisions)));
     leader.finish_job(id);
     assert!(leader.replica.reader().usage(TENANT).unwrap().revision > 1_000_000_000);
 }
@@ -134,7 +135,7 @@ fn a_recovery_skips_revisions_for_the_first_job_of_a_successor() {
 fn a_recovery_ends_the_job_of_an_earlier_tenant_with_the_same_id() {
     let mut leader = Leader::new();
     let id = leader.begin(&of(1, command(notes("a", 10))));
-    leader.propose(&of(2, Command { skip_revisions: true, ..command(Vec::new()) }));
+    leader.propose(&of(2, Command::request(TENANT, CommandKind::SkipRevisions)));
     assert_eq!((leader.finish_job(id), leader.replica.text("a/n0")), (None, None));
     leader.assert_clean_and_replicated();
 }
@@ -146,7 +147,7 @@ fn a_deletion_takes_a_shared_scroll_that_an_earlier_step_has_detached() {
     let old = entry(1, vec![command(vec![write("a.1.1/1.1.1/1.1.1", "shared")])]);
     leader.replica.apply(&[ShardEntry { version: 2, ..old }]);
     for _ in 0..3 {
-        leader.propose(&Command { prepare_changes: true, ..Command::default() });
+        leader.propose(&Command::upkeep("", CommandKind::PrepareChanges));
     }
     leader.propose(&command(vec![write("a/1", "own")]));
     assert_eq!(leader.run(&remove("*")).range.unwrap().done.unwrap().deleted, 2);

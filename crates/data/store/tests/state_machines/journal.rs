@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use ranch_proto::schema::{Command, ListChanges, Op, RestoredTotals, ShardEntry, get_version::At};
+use ranch_proto::Command;
+use ranch_proto::schema::{ListChanges, Op, RestoredTotals, ShardEntry, get_version::At};
 use ranch_proto::sizes::INLINE_MAX;
 use ranch_store::keys::{self, Kind};
 use ranch_store::{StateOptions, VERSION_COST};
@@ -82,7 +83,7 @@ fn check_trimmed(replica: &Replica, log: &Log) {
 fn check_nothing_remains(replica: &mut Replica) {
     replica.op(write(PLACES[0], "last"));
     let ops = PLACES.map(delete).to_vec();
-    replica.run(99_000, Command { drop_history: true, ..command(ops) });
+    replica.run(99_000, command(ops).dropping_history());
     assert_eq!(history_rows(replica), [0, 0, 0]);
     assert_eq!([Kind::BodyPart, Kind::AppendedChunk].map(|kind| rows_of(replica, kind)), [0, 0]);
 }
@@ -240,8 +241,7 @@ fn a_page_of_the_feed_loads_a_limited_part_of_the_journal() {
 
 /// Sets the revision of a tenant, as the last command of a restore does.
 fn restored_at(revision: u64) -> Command {
-    let totals = Some(Box::new(RestoredTotals { revision, last_write_ms: 1 }));
-    Command { restoring: true, totals, ..command(Vec::new()) }
+    setting_totals(RestoredTotals { revision, last_write_ms: 1 }).restoring()
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! R3: the retry of a command that reads and writes gets the texts of its first answer.
 
+use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind::EraseHistory;
-use ranch_proto::schema::{Command, Op, OpResult, OpStatus, ShardEntry};
+use ranch_proto::schema::{Op, OpResult, OpStatus, ShardEntry};
 use ranch_proto::versions::Feature;
 use ranch_store::IDEMPOTENCY_MS;
 use ranch_store::keys::Kind;
@@ -37,11 +38,11 @@ fn a_retry_gets_what_it_has_read_whatever_happened_since() {
     let mut replica = Replica::new();
     let large = noise(1, 1 << 20);
     for op in [write("job", "feed"), file("photo", "\0\u{1}"), write("large", &large)] {
-        replica.run(1, Command { history_ms: Some(0), ..command(vec![op]) });
+        replica.run(1, command(vec![op]).with_history_ms(0));
     }
     let own = [write("own", "first"), read("own"), append("own", "+"), read("own"), read("none")];
     let ops = [take("job"), take("photo"), vec![read("large")], own.into()].concat();
-    let batch = Command { history_ms: Some(0), ..keyed(1, 1, ops) };
+    let batch = keyed(1, 1, ops).with_history_ms(0);
     let texts = |results: &[OpResult]| -> Vec<_> {
         let reads = results.iter().filter(|result| result.text.is_some());
         reads.map(|it| (it.status, it.revision, it.text.clone(), it.media_type.clone())).collect()
@@ -115,7 +116,7 @@ fn a_tenant_at_its_limit_is_refused_until_its_texts_have_expired() {
     assert!(leader.replica.text("jobs/4").is_some());
     assert!(leader.propose(&with_new_id(&batches[0])).results == answers[0], "a retry is served");
     assert_eq!(leader.propose(&command(vec![write("a", "x")])).results[0].status(), OpStatus::OpOk);
-    let other = Command { tenant: "ann".into(), ..command(take("a")) };
+    let other = Command::atomic("ann", take("a"));
     assert_eq!(leader.propose(&other).results[0].status(), OpStatus::OpOk);
 
     let (replica, later_ms) = (&mut leader.replica, leader.now_ms + 2 * IDEMPOTENCY_MS);

@@ -1,9 +1,10 @@
 //! Large scrolls, whose texts are stored in parts: their rows do not depend on batches, and none
 //! stay behind.
 
+use ranch_proto::Command;
 use ranch_proto::schema::{
-    Command, GetMany, GetPart, GetScroll, Op, OpStatus, ScanScrolls, Scroll, ShardEntry,
-    read_reply, read_request,
+    GetMany, GetPart, GetScroll, Op, OpStatus, ScanScrolls, Scroll, ShardEntry, read_reply,
+    read_request,
 };
 use ranch_proto::sizes::{PIECE_BYTES, SCROLL_COST};
 use xxhash_rust::xxh3::xxh3_128;
@@ -21,12 +22,12 @@ fn text(bytes: usize) -> String {
 }
 
 fn limited(ops: Vec<Op>) -> Command {
-    Command { scroll_max_bytes: Some(64 << 20), ..command(ops) }
+    command(ops).with_scroll_max(64 << 20)
 }
 
 /// A command that makes no scroll larger. With its quota, the history keeps nothing.
 fn without_history(ops: Vec<Op>) -> Command {
-    Command { quota_bytes: Some(0), ..limited(ops) }
+    limited(ops).with_quota(0)
 }
 
 fn get(coordinate: &str) -> GetScroll {
@@ -147,7 +148,7 @@ fn commands_read_only_texts_up_to_a_limit() {
     let results = replica.run(2, limited(vec![read(B); 5])).results;
     assert_eq!(results[4], refused(OpStatus::OpTooLarge, 2));
     assert_eq!(results[0], refused(OpStatus::OpAborted, 0));
-    let each = replica.run(3, Command { independent: true, ..limited(vec![read(B); 5]) });
+    let each = replica.run(3, limited(vec![read(B); 5]).independently());
     assert_eq!(each.results[3].status(), OpStatus::OpOk);
     assert_eq!(each.results[4].status(), OpStatus::OpTooLarge);
 }

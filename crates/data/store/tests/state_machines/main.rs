@@ -13,6 +13,7 @@ mod changes;
 mod child_keys;
 mod cleanups;
 mod cluster_versions;
+mod commands;
 mod costs;
 mod crash;
 mod eviction;

@@ -1,7 +1,9 @@
 //! The memory to apply entries has a limit, however much stored text they touch.
 
 use proptest::prelude::*;
-use ranch_proto::schema::{Command, CommandResult, Op, OpStatus};
+use ranch_proto::command::Policy;
+use ranch_proto::schema::{CommandResult, Op, OpStatus};
+use ranch_proto::{Command, CommandKind};
 use ranch_store::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX, is_postponed};
 
 use crate::support::*;
@@ -69,7 +71,8 @@ fn any_command() -> impl Strategy<Value = Command> {
         prop_oneof![prop::collection::vec(op.clone(), 1..3), prop::collection::vec(op, 3..300)];
     let quota = prop::option::of(prop_oneof![Just(0), Just(50_000_000)]);
     (ops, any::<[bool; 2]>(), quota).prop_map(|(ops, [independent, drop_history], quota_bytes)| {
-        Command { independent, quota_bytes, drop_history, ..command(ops) }
+        let policy = Policy { quota_bytes, drop_history, ..Policy::default() };
+        Command { policy, ..Command::request(TENANT, CommandKind::ops(ops, independent)) }
     })
 }
 

@@ -1,6 +1,7 @@
 //! Long addresses and phext names count towards the quota.
 
-use ranch_proto::schema::{Command, Op, OpStatus};
+use ranch_proto::Command;
+use ranch_proto::schema::{Op, OpStatus};
 use ranch_store::{ExportPiece, ShardExport, VERSION_COST};
 
 use crate::changes::within;

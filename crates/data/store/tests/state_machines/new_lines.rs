@@ -1,6 +1,6 @@
 //! An append that begins a new line.
 
-use ranch_proto::schema::{Command, Op, OpStatus, ShardEntry};
+use ranch_proto::schema::{Op, OpStatus, ShardEntry};
 use ranch_proto::versions::Feature;
 
 use crate::support::*;
@@ -38,7 +38,7 @@ fn the_line_break_follows_the_text_however_it_is_stored_and_batched() {
 fn the_line_break_counts_and_needs_its_cluster_version() {
     let mut replica = Replica::new();
     assert_eq!([replica.op(line("ab")).bytes, replica.op(line("c")).bytes], [2, 2]);
-    let limited = Command { scroll_max_bytes: Some(5), ..command(vec![line("d")]) };
+    let limited = command(vec![line("d")]).with_scroll_max(5);
     assert_eq!(replica.run(1, limited).results[0].status(), OpStatus::OpTooLarge);
     let version = Feature::NewLines.since() - 1;
     let early =

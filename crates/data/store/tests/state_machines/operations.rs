@@ -1,12 +1,12 @@
 //! Operations that take several jobs, which a leader runs without their client.
 
-use ranch_proto::RequestId;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{CancelOperation, Command, ListOperations, RangeProgress};
+use ranch_proto::schema::{CancelOperation, ListOperations, RangeProgress};
 use ranch_proto::versions::{FORMATS, Feature};
+use ranch_proto::{Command, CommandKind, RequestId};
 use ranch_store::is_postponed;
 
 use crate::job_spans::{NOTES, a_to_b, paths, put, with_notes};
@@ -18,8 +18,8 @@ use crate::support::*;
 fn with_move(version: u32) -> (Leader, Command) {
     let leader = with_notes(version);
     lower_on_this_thread(&[(Limit::StepScrolls, 1)]);
-    let mut moving = Command { key_id: "k-anna".into(), ..a_to_b(Kind::Move) };
-    moving.range.as_mut().unwrap().limit = 1;
+    let mut moving = a_to_b(Kind::Move).by_key("k-anna");
+    moving.range_op_mut().unwrap().limit = 1;
     (leader, moving)
 }
 
@@ -66,7 +66,7 @@ fn any_leader_finishes_an_operation_and_its_undo_spares_other_writes() {
 fn a_probe_finds_an_operation_that_has_begun_since_the_leader_admitted_it() {
     let (mut leader, moving) = with_move(FORMATS.max);
     let mut probe = with_new_id(&moving);
-    let op = probe.range.as_mut().unwrap();
+    let op = probe.range_op_mut().unwrap();
     (op.dry_run, op.limit) = (true, 0);
     assert_eq!(leader.propose(&probe).range, None);
     leader.run(&moving);
@@ -77,7 +77,7 @@ fn a_probe_finds_an_operation_that_has_begun_since_the_leader_admitted_it() {
 fn small_transfer(kind: Kind, from: &str, to: &str) -> Command {
     let (from, to) = Rename::parse(from, to).unwrap().to_wire();
     let mut command = transfer(kind, &from, &to);
-    command.range.as_mut().unwrap().limit = 1;
+    command.range_op_mut().unwrap().limit = 1;
     command
 }
 
@@ -146,12 +146,12 @@ fn a_cancelled_operation_stays_cancelled() {
     let (mut leader, moving) = with_move(FORMATS.max);
     leader.run(&moving);
     continue_until(&mut leader, 2);
-    let (operations, id) = (leader.replica.reader().operations(), moving.idempotency.clone());
+    let (operations, id) = (leader.replica.reader().operations(), moving.retry.idempotency.clone());
     let (id, late) = (id.unwrap().key, operations.ids(TENANT)[0]);
     let late = operations.next_command(TENANT, &late, RequestId::random()).unwrap().unwrap();
     for (key_id, expected) in [("k-bob", None), ("k-anna", Some(State::Cancelled))] {
-        let cancel = Some(Box::new(CancelOperation { id: id.clone(), only_own: true }));
-        let cancel = Command { cancel, key_id: key_id.into(), ..command(Vec::new()) };
+        let cancel = Box::new(CancelOperation { id: id.clone(), only_own: true });
+        let cancel = Command::request(TENANT, CommandKind::Cancel(cancel)).by_key(key_id);
         assert_eq!(leader.propose(&cancel).range.map(|it| it.state()), expected);
         let list = ListOperations { id: id.clone(), key_id: key_id.into() };
         let found = operations.list(TENANT, &list).unwrap().operations.pop();

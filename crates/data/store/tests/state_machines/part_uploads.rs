@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{
-    AddParts, ByteRange, Command, GetUpload, ListParts, Op, OpStatus, Part, read_reply,
-    read_request,
+    AddParts, ByteRange, GetUpload, ListParts, Op, OpStatus, Part, read_reply, read_request,
 };
 use ranch_proto::versions::Feature;
 use ranch_store::is_postponed;
@@ -101,8 +100,7 @@ fn the_listed_parts_of_a_version_can_be_uploaded_without_their_bytes() {
     assert_eq!(list(second + 1), (second, parts[1..].to_vec()));
     assert_eq!(list(500_000), (500_000, Vec::new()));
     assert_eq!(status(&mut leader, adding(1, text.len(), 0, &parts)), OpStatus::OpOk);
-    let add_parts = Some(Box::new(adding(1, text.len(), 0, &parts)));
-    let of_other = Command { tenant: "ann".into(), add_parts, ..command(Vec::new()) };
+    let of_other = add_parts(adding(1, text.len(), 0, &parts)).for_tenant("ann");
     assert_eq!(leader.propose(&of_other).results[0].status(), OpStatus::OpNotStaged);
     assert_eq!(rows_of(&leader.replica, Row::Part), parts.len() as u64);
     leader.assert_sound();
@@ -174,8 +172,8 @@ fn uploads_of_one_file_share_their_reservation() {
 #[test]
 fn late_copies_neither_begin_an_upload_again_nor_abandon_a_later_one() {
     let mut leader = Leader::new();
-    let sent_after = Some(leader.propose(&command(vec![write("note", "x")])).index);
-    let once = |add| Command { add_parts: Some(Box::new(add)), sent_after, ..command(Vec::new()) };
+    let index = leader.propose(&command(vec![write("note", "x")])).index;
+    let once = |add| add_parts(add).sent_after(index);
     let begin = adding(1, 100, 0, &[]);
     let abandon = once(AddParts { abandons: true, ..begin.clone() });
     let (first, second) = (once(begin.clone()), once(begin));
@@ -201,7 +199,7 @@ fn an_entry_frees_few_parts_and_an_idle_shard_frees_the_rest() {
     let mut leader = Leader::new();
     leader.put_file("video", &noise(1, 200_000));
     let parts = rows_of(&leader.replica, Row::Part);
-    leader.propose(&Command { drop_history: true, ..command(vec![delete("video")]) });
+    leader.propose(&command(vec![delete("video")]).dropping_history());
     assert_eq!(rows_of(&leader.replica, Row::Part), parts - 10);
     leader.replica.reopen();
     assert_eq!(leader.replica.reader().unfreed_parts(), parts - 10);

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
+use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Attributes, Command, Op, OpStatus, Restored, ScanScrolls};
+use ranch_proto::schema::{Attributes, Op, OpStatus, Restored, ScanScrolls};
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::keys::{ContentsKeys, Kind as Row};
 use ranch_store::{HashAt, hash_at};
@@ -24,7 +25,7 @@ const OLD_VERSION: u32 = Feature::Parts.since() - 1;
 
 fn overwriting(kind: Kind, from: &str, to: &str) -> Command {
     let mut command = transfer(kind, from, to);
-    command.range.as_mut().unwrap().overwrite = true;
+    command.range_op_mut().unwrap().overwrite = true;
     command
 }
 
@@ -264,7 +265,7 @@ fn a_repeated_write_of_a_backup_releases_the_contents_that_it_replaces() {
     let restored = Some(Restored { revision: 5, created_ms: 1, modified_ms: 2 });
     for id in 0..2 {
         let op = leader.upload(id, Op { restored, ..file("video", &text) });
-        let result = leader.propose(&Command { restoring: true, ..command(vec![op]) });
+        let result = leader.propose(&command(vec![op]).restoring());
         assert_eq!(result.results, [ok(5, 300_000)]);
     }
     assert_eq!(rows_of(&leader.replica, Row::Contents), 1);

@@ -1,11 +1,12 @@
 //! A leader that uploads contents and runs jobs.
 
 use bytes::Bytes;
+use ranch_proto::Command;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    AddParts, Command, CommandResult, JobState, Op, OpResult, OpStatus, Part, ReadRequest,
-    ShardEntry, UploadedContents, Usage, read_reply, read_request,
+    AddParts, CommandResult, JobState, Op, OpResult, OpStatus, Part, ReadRequest, ShardEntry,
+    UploadedContents, Usage, read_reply, read_request,
 };
 use ranch_proto::versions::FORMATS;
 use ranch_store::keys::Kind as Row;
@@ -66,9 +67,10 @@ impl Leader {
     }
 
     pub fn propose(&mut self, command: &Command) -> CommandResult {
-        let (begins_job, scroll_max_bytes) = (command.needs_job(), Some(1 << 30));
-        let quota_bytes = self.quota_bytes.or(command.quota_bytes);
-        let command = Command { begins_job, quota_bytes, scroll_max_bytes, ..command.clone() };
+        let begins_job = command.needs_job();
+        let quota_bytes = self.quota_bytes.or(command.policy.quota_bytes);
+        let command = Command { begins_job, ..command.clone() };
+        let command = command.with_quota(quota_bytes).with_scroll_max(1 << 30);
         self.now_ms += 1;
         let entry = ShardEntry { version: self.version, ..entry(self.now_ms, vec![command]) };
         let result = self.replica.apply(std::slice::from_ref(&entry)).remove(0).remove(0);
@@ -96,7 +98,7 @@ impl Leader {
     /// Stages a batch and begins its job, or begins the job of a range.
     pub fn begin(&mut self, command: &Command) -> u64 {
         let commands =
-            if command.ops.is_empty() { vec![command.clone()] } else { in_parts(command) };
+            if command.ops().is_empty() { vec![command.clone()] } else { in_parts(command) };
         let results: Vec<_> = commands.iter().map(|command| self.propose(command)).collect();
         let begun = results.last().unwrap();
         assert_eq!(begun.job(), JobState::JobOpen);
@@ -142,7 +144,7 @@ impl Leader {
     }
 
     pub fn add(&mut self, add: AddParts) -> CommandResult {
-        self.propose(&Command { add_parts: Some(Box::new(add)), ..command(Vec::new()) })
+        self.propose(&add_parts(add))
     }
 
     /// Uploads the text of a write under this id, from its last parts to its first. Returns the
@@ -233,7 +235,7 @@ impl Leader {
         self.quota_bytes = None;
         while self.usage().history_bytes > 0 {
             self.change(write("last", "x"));
-            self.propose(&Command { drop_history: true, ..command(vec![delete("last")]) });
+            self.propose(&command(vec![delete("last")]).dropping_history());
             self.clean_up(0);
         }
         self.clean_up(2 * 24 * 3_600_000);

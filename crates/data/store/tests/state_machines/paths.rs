@@ -222,7 +222,7 @@ proptest! {
         let mut own = BTreeMap::<String, String>::new();
         let path_of = |op: &Op| Coordinate::from_key(&op.coordinate).unwrap().to_string();
         for (at, entry) in entries.iter().enumerate() {
-            let op = &entry.commands[0].ops[0];
+            let op = &entry.commands[0].ops()[0];
             let (path, text) = (path_of(op), String::from_utf8(op.text.to_vec()).unwrap());
             let printed = Coordinate::parse(&path).unwrap().to_legacy();
             let printed = printed.map_or_default(|c| c.to_string());

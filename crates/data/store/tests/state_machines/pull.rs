@@ -4,8 +4,9 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
+use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
-use ranch_proto::schema::{Command, OpStatus};
+use ranch_proto::schema::OpStatus;
 use ranch_store::keys::{self, Kind};
 use ranch_store::{HashAt, SnapshotFault, hash_at};
 
@@ -216,7 +217,7 @@ fn a_transfer_is_refused_only_if_its_stored_size_does_not_fit() {
 
     for n in 0..1_000 {
         let ops = vec![write(&format!("hay/{n}"), &"hay ".repeat(1_000))];
-        source.run(2_000, Command { tenant: "other".into(), ..command(ops) });
+        source.run(2_000, Command::atomic("other", ops));
     }
     let mut compressible = Link::to(source.store());
     compressible.free_bytes = RESERVE + 1_000_000;

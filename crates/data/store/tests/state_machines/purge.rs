@@ -2,8 +2,9 @@
 //! the same id is independent of it.
 
 use ranch_proto::schema::{
-    CallMethod, Command, CommandResult, MethodCalls, Op, OpStatus, ShardEntry, TenantCalls,
+    CallMethod, CommandResult, MethodCalls, Op, OpStatus, ShardEntry, TenantCalls,
 };
+use ranch_proto::{Command, CommandKind};
 use ranch_store::IDEMPOTENCY_MS;
 
 use crate::support::*;
@@ -36,7 +37,7 @@ fn a_purge_deletes_everything_of_one_tenant_and_nothing_of_others() {
     let mut replica = Replica::new();
     let neighbours = ["wil", "will-", "will0", "willi", "a", "z"];
     for tenant in neighbours {
-        replica.run(1, Command { tenant: tenant.into(), ..command(scrolls()) });
+        replica.run(1, Command::atomic(tenant, scrolls()));
     }
     let before = replica.rows();
     replica.run(2, put(7, scrolls()));
@@ -130,13 +131,13 @@ fn history() -> Vec<ShardEntry> {
     let commands = vec![
         put(3, scrolls()),
         keyed(3, 1, append(AT, "x")),
-        Command { tenant: "other".into(), ..put(1, scrolls()) },
+        put(1, scrolls()).for_tenant("other"),
         put(3, vec![write("2.1.1/1.1.1/1.1.1", "y"), delete(AT)]),
         purge(3),
         put(3, vec![write(AT, "late")]),
         put(5, vec![write(AT, "successor")]),
         keyed(5, 1, append(AT, "!")),
-        Command { tenant: "other".into(), ..put(1, vec![append(AT, "z")]) },
+        put(1, vec![append(AT, "z")]).for_tenant("other"),
         purge(5),
         put(8, vec![append(AT, "third")]),
     ];
@@ -199,7 +200,7 @@ fn calls_of_a_purged_tenant_do_not_count_for_its_successor() {
         let made = vec![MethodCalls { method: CallMethod::Select.into(), count }];
         let calls =
             vec![TenantCalls { tenant: TENANT.into(), calls: made, generation, arrived: 0 }];
-        Command { calls, ..Command::default() }
+        Command::upkeep("", CommandKind::Calls(calls))
     };
     let counted = |replica: &Replica| {
         let usage = replica.reader().usage(TENANT).unwrap();

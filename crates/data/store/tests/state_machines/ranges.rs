@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ranch_proto::Coordinate;
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, Op, RangeOp, RangeProgress, ResolveMoment, ScanScrolls,
-    ShardEntry, read_reply, read_request,
+    CommandResult, Idempotency, Op, RangeOp, RangeProgress, ResolveMoment, ScanScrolls, ShardEntry,
+    read_reply, read_request,
 };
+use ranch_proto::{Command, Coordinate};
 use ranch_store::is_postponed;
 use ranch_store::keys::Kind as Row;
 
@@ -49,8 +49,8 @@ impl Shard {
     }
 
     fn propose(&mut self, commands: Vec<Command>) -> Vec<CommandResult> {
-        let (quota_bytes, scroll_max_bytes) = (self.quota_bytes, Some(64 << 20));
-        let complete = |command| Command { quota_bytes, scroll_max_bytes, ..command };
+        let quota_bytes = self.quota_bytes;
+        let complete = |command: Command| command.with_quota(quota_bytes).with_scroll_max(64 << 20);
         self.now_ms += 10;
         let entry = entry(self.now_ms, commands.into_iter().map(complete).collect());
         let results = self.replica.apply(std::slice::from_ref(&entry)).remove(0);
@@ -65,7 +65,7 @@ impl Shard {
     /// Sends a command with a new request id.
     fn step(&mut self, command: &Command, limit: u32) -> RangeProgress {
         let mut command = with_new_id(command);
-        command.range.as_mut().unwrap().limit = limit;
+        command.range_op_mut().unwrap().limit = limit;
         *self.propose(vec![command]).remove(0).range.unwrap()
     }
 
@@ -118,8 +118,7 @@ pub fn range(kind: Kind, from: &str, edit: impl FnOnce(&mut RangeOp)) -> Command
     let (phext, from, limit) = (PHEXT.to_owned(), from.to_owned(), ATOMIC_SCROLLS_MAX);
     let mut op = RangeOp { kind: kind.into(), phext, from, limit, ..RangeOp::default() };
     edit(&mut op);
-    let idempotency = Some(Idempotency { key: random_id(), content: random_id() });
-    Command { range: Some(Box::new(op)), idempotency, ..command(Vec::new()) }
+    Command::range(TENANT, op, Idempotency { key: random_id(), content: random_id() })
 }
 
 pub fn transfer(kind: Kind, from: &str, to: &str) -> Command {
@@ -138,7 +137,7 @@ pub fn remove(pattern: &str) -> Command {
 fn other_commands_of_the_tenant_in_the_entry_wait() {
     let mut shard = Shard::new();
     shard.change(vec![write("a/x", "hay")]);
-    let other = Command { tenant: "ann".into(), ..command(vec![write("a/x", "oats")]) };
+    let other = Command::atomic("ann", vec![write("a/x", "oats")]);
     let own = command(vec![write("a/y", "straw")]);
     let results = shard.propose(vec![own, remove("a/"), other, remove("b/")]);
     assert_eq!(results.iter().map(is_postponed).collect::<Vec<_>>(), [true, false, false, true]);
@@ -265,7 +264,7 @@ fn a_large_copy_that_would_reach_the_quota_half_way_changes_nothing() {
     assert_eq!(shard.finish(&transfer(Kind::Copy, "a/", "b/")).state(), State::Done);
     shard.change(vec![write("a/early/n0", &"x".repeat(3_000)), write("a/z/n0", "x")]);
     let mut copying = transfer(Kind::Copy, "a/", "b/");
-    copying.range.as_mut().unwrap().overwrite = true;
+    copying.range_op_mut().unwrap().overwrite = true;
     shard.quota_bytes = Some(shard.replica.reader().usage(TENANT).unwrap().storage_bytes);
     let revision = shard.revision();
     assert_eq!(shard.finish(&copying).state(), State::QuotaExceeded);

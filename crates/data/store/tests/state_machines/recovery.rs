@@ -6,9 +6,10 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::move_step::Step;
 use ranch_proto::schema::{
-    ClearLoss, Command, FoundTenant, GroupRecovery, ListChanges, MetaStatus, MoveStep, Op,
-    PutTenant, Reconcile, Recover, ShardEntry,
+    ClearLoss, FoundTenant, GroupRecovery, ListChanges, MetaStatus, Op, PutTenant, Reconcile,
+    Recover, ShardEntry,
 };
+use ranch_proto::{Command, CommandKind};
 use ranch_store::HISTORY_MS;
 
 use crate::changes::{all_changes, text_at, versions};
@@ -19,7 +20,7 @@ use crate::support::*;
 const NOW_MS: u64 = 1_800_000_000_000;
 
 fn skip() -> Command {
-    Command { tenant: TENANT.into(), skip_revisions: true, ..Command::default() }
+    Command::upkeep(TENANT, CommandKind::SkipRevisions)
 }
 
 fn revision(replica: &mut Replica, stamp_ms: u64, op: Op) -> u64 {
@@ -73,8 +74,7 @@ fn revisions_jump_watchers_begin_again_and_the_history_stays() {
 }
 
 fn reopen() -> Command {
-    let move_step = Some(Box::new(MoveStep { attempt: 8, step: Some(Step::Reopen(true)) }));
-    Command { move_step, skip_revisions: false, ..skip() }
+    move_step(8, Step::Reopen(true))
 }
 
 #[test]

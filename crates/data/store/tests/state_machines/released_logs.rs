@@ -18,6 +18,7 @@ use std::process;
 use prost::Message;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{CommandResult, ShardEntry};
+use ranch_proto::{Command, CommandKind};
 use ranch_store::keys::Kind;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -40,12 +41,19 @@ struct Log {
 struct Section {
     #[prost(string, tag = "1")]
     name: String,
-    #[prost(message, repeated, tag = "2")]
-    entries: Vec<ShardEntry>,
+    /// Encoded [`ShardEntry`] messages.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    entries: Vec<Vec<u8>>,
     #[prost(bytes = "vec", tag = "3")]
     row_hash: Vec<u8>,
     #[prost(fixed64, tag = "4")]
     answer_hash: u64,
+}
+
+impl Section {
+    fn entries(&self) -> Vec<ShardEntry> {
+        self.entries.iter().map(|entry| ShardEntry::decode(&entry[..]).unwrap()).collect()
+    }
 }
 
 /// The sections of all releases in order, with names such as `0.3.0: an erasure`.
@@ -70,9 +78,10 @@ fn answer_hash(answers: &[Vec<CommandResult>]) -> u64 {
 fn leader_after(name: &str) -> Leader {
     let mut leader = Leader::new();
     for section in sections() {
-        leader.replica.apply(&section.entries);
+        let entries = section.entries();
+        leader.replica.apply(&entries);
         if section.name == name {
-            leader.now_ms = section.entries.last().unwrap().stamp_ms;
+            leader.now_ms = entries.last().unwrap().stamp_ms;
             leader.replica.reopen();
             return leader;
         }
@@ -84,14 +93,27 @@ fn leader_after(name: &str) -> Leader {
 fn every_release_has_computed_the_same_rows_and_answers() {
     let (mut batched, mut restarted) = (Replica::new(), Replica::new());
     for section in sections() {
-        let answers = batched.apply(&section.entries);
+        let entries = section.entries();
+        let answers = batched.apply(&entries);
         assert_eq!(answer_hash(&answers), section.answer_hash, "{}", section.name);
         assert_eq!(batched.rows().hash, section.row_hash, "{}", section.name);
-        for (entry, answer) in section.entries.chunks(1).zip(answers) {
+        for (entry, answer) in entries.chunks(1).zip(answers) {
             assert_eq!(restarted.apply(entry), [answer], "{}", section.name);
         }
         restarted.reopen();
         assert_eq!(restarted.rows().hash, section.row_hash, "{}", section.name);
+    }
+}
+
+#[test]
+fn the_commands_of_every_release_are_encoded_as_they_were() {
+    let drops_copies = |command: &Command| matches!(command.kind, CommandKind::DropCopies(_));
+    for section in sections() {
+        for (entry, recorded) in section.entries().iter().zip(&section.entries) {
+            // Only this kind had another form. No row stores it.
+            let has_old_form = entry.version < 6 && entry.commands.iter().any(drops_copies);
+            assert_eq!(entry.encode_to_vec() != *recorded, has_old_form, "{}", section.name);
+        }
     }
 }
 

@@ -2,9 +2,10 @@
 
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::{
-    Attempt, AttemptOrder, Command, CommandResult, Idempotency, Op, OpStatus, ShardEntry, op,
+    Attempt, AttemptOrder, CommandResult, Idempotency, Op, OpStatus, ShardEntry, op,
 };
 use ranch_proto::versions::Feature;
+use ranch_proto::{Command, CommandKind};
 use ranch_store::keys::Kind;
 use ranch_store::{DEDUP_WINDOW_MS, IDEMPOTENCY_MS, STEP_MAX_MS};
 
@@ -38,7 +39,7 @@ fn a_retry_gets_the_first_answer_and_appends_once() {
     assert_eq!(repeated, [false, true, true, true]);
     assert_eq!(replica.text(A).as_deref(), Some("once+!"));
     // The first answer does not fit a command with another number of operations.
-    let longer = Command { ops: vec![append(A, "?"); 2], ..first };
+    let longer = first.with_kind(CommandKind::ops(vec![append(A, "?"); 2], false));
     assert_eq!(replica.run(4, longer).results, vec![refused(OpStatus::OpInvalid, 0); 2]);
 }
 
@@ -65,7 +66,7 @@ fn old_request_ids_are_forgotten_but_the_latest_are_kept() {
 
 /// A command from a router that knows that the entry `index` is applied.
 fn sent_after(index: u64, command: Command) -> Command {
-    Command { sent_after: Some(index), ..command }
+    command.sent_after(index)
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn commands_are_refused_by_their_age_from_cluster_version_3_on() {
 
 pub fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {
     let idempotency = Idempotency { key: vec![key; 16].into(), content: vec![content; 16].into() };
-    Command { idempotency: Some(idempotency), ..command(ops) }
+    command(ops).with_idempotency(Some(idempotency))
 }
 
 #[test]
@@ -159,8 +160,8 @@ fn a_touch_of_a_missing_scroll_leaves_its_key_unused() {
 /// A numbered attempt of a conditional write.
 fn claim(key: u8, number: u64, if_revision: Option<u64>) -> Command {
     let own = Some(Attempt { number, ..Attempt::default() });
-    let order = Some(Box::new(AttemptOrder { own, follows: None }));
-    Command { order, ..keyed(key, 1, vec![Op { if_revision, ..write(A, "x") }]) }
+    let order = AttemptOrder { own, follows: None };
+    keyed(key, 1, vec![Op { if_revision, ..write(A, "x") }]).with_order(order)
 }
 
 #[test]
@@ -195,7 +196,7 @@ fn a_tenant_records_only_so_many_refusals_and_each_stays_final() {
     replica.reopen();
     assert!(replica.run(1, claim(0, 1, None)).overtaken.is_some(), "an earlier attempt");
     for (stamp_ms, command, case) in [
-        (1, Command { tenant: "ann".into(), ..claim(5, 2, Some(99)) }, "another tenant"),
+        (1, claim(5, 2, Some(99)).for_tenant("ann"), "another tenant"),
         (1, claim(6, 3, None), "a write that succeeds"),
         (3, refusals[7].clone(), "a retry when there is room again"),
         (3, claim(0, 3, Some(99)), "a key that has a row"),
@@ -224,7 +225,7 @@ fn an_idempotency_key_applies_once() {
     assert!(reused.results.iter().all(|result| result.status() == OpStatus::OpKeyReused));
     assert_eq!(replica.text(A).as_deref(), Some("xy"));
     // Another tenant may use the same key.
-    let other = Command { tenant: "other".into(), ..keyed(1, 1, vec![append(A, "x")]) };
+    let other = keyed(1, 1, vec![append(A, "x")]).for_tenant("other");
     assert!(!replica.run(4, other).repeated_request);
 }
 

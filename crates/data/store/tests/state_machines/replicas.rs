@@ -3,10 +3,9 @@
 //! checks that the results are right.
 
 use proptest::prelude::*;
-use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, Op, ScanScrolls, Scroll, ShardEntry, Usage,
-};
+use ranch_proto::schema::{CommandResult, Idempotency, Op, ScanScrolls, Scroll, ShardEntry, Usage};
 use ranch_proto::sizes::{PIECE_BYTES, scroll_cost};
+use ranch_proto::{Command, CommandKind};
 
 use crate::support::*;
 
@@ -52,16 +51,13 @@ fn any_command() -> impl Strategy<Value = Command> {
     (0..40_u8, 0..TENANTS.len(), ops, any::<bool>(), quota, idempotency).prop_map(
         |(id, tenant, ops, independent, quota_bytes, idempotency)| Command {
             request_id: vec![id; 16].into(),
-            tenant: TENANTS[tenant].into(),
-            ops,
-            independent,
-            quota_bytes,
-            scroll_max_bytes: Some(SCROLL_MAX),
-            idempotency: idempotency.map(|(key, content)| Idempotency {
-                key: vec![key; 16].into(),
-                content: vec![content; 16].into(),
-            }),
-            ..Command::default()
+            ..Command::request(TENANTS[tenant], CommandKind::ops(ops, independent))
+                .with_quota(quota_bytes)
+                .with_scroll_max(SCROLL_MAX)
+                .with_idempotency(idempotency.map(|(key, content)| Idempotency {
+                    key: vec![key; 16].into(),
+                    content: vec![content; 16].into(),
+                }))
         },
     )
 }

@@ -1,20 +1,21 @@
 //! Backups of shards and their restoration: scrolls keep their revisions and times, and tenants are
 //! disabled until they are complete.
 
+use ranch_proto::Command;
 use ranch_proto::backup::{Chunk, decode, purge_mark};
 use ranch_proto::schema::{
-    BackupScroll, Command, ExportedTenant, FinishRestore, GetVersion, KeyRecord, ListChanges,
-    MetaStatus, Op, OpStatus, PatchTenant, PutTenant, RestoreTenant, Restored, RestoredFrom,
-    RestoredTotals, ShardEntry, TenantGeneration, TenantRecord, Usage, get_version::At,
-    meta_command::Action, op::Kind, patch_tenant::Field,
+    BackupScroll, ExportedTenant, FinishRestore, GetVersion, KeyRecord, ListChanges, MetaStatus,
+    Op, OpStatus, PatchTenant, PutTenant, RestoreTenant, Restored, RestoredFrom, RestoredTotals,
+    ShardEntry, TenantRecord, Usage, get_version::At, meta_command::Action, op::Kind,
+    patch_tenant::Field,
 };
 use ranch_proto::versions::Feature;
 use ranch_store::{ExportPiece, ShardExport};
 
 use crate::meta_support::{Meta, add, bootstrap, key, tenant};
 use crate::support::{
-    GROUP, PHEXT, Replica, TENANT, append, block_on, command, delete, entry, in_parts, key as at,
-    refused, write,
+    CommandBuilder as _, GROUP, PHEXT, Replica, TENANT, append, block_on, command, delete, entry,
+    in_parts, key as at, refused, setting_totals, write,
 };
 
 /// Everything that an export of the replica contains.
@@ -58,26 +59,25 @@ fn op_of(scroll: BackupScroll) -> Op {
 }
 
 fn restoring(ops: Vec<Op>, generation: u64) -> Command {
-    let generation = Some(TenantGeneration { number: generation, purge: false });
-    Command { restoring: true, generation, scroll_max_bytes: Some(64 << 20), ..command(ops) }
+    command(ops).for_generation(generation).restoring().with_scroll_max(64 << 20)
 }
 
 fn totals(usage: &Usage, generation: u64) -> Command {
     let totals = RestoredTotals { revision: usage.revision, last_write_ms: usage.last_write_ms };
-    Command { totals: Some(totals.into()), ..restoring(Vec::new(), generation) }
+    restoring(Vec::new(), generation).with_kind(setting_totals(totals).kind)
 }
 
 fn restore(replica: &mut Replica, chunks: &[Chunk], generation: u64) {
     for chunk in chunks {
         for scroll in decode(chunk.bytes.clone()).unwrap() {
             let whole = restoring(vec![op_of(scroll)], generation);
-            if whole.ops[0].text.len() < 400_000 {
+            if whole.ops()[0].text.len() < 400_000 {
                 let result = replica.run(77_000, whole);
                 assert_eq!(result.results[0].status(), OpStatus::OpOk);
                 continue;
             }
             for part in in_parts(&whole) {
-                let part = Command { restoring: true, generation: whole.generation, ..part };
+                let part = part.restoring();
                 let result = replica.run(77_000, part);
                 assert_eq!(result.results[0].status(), OpStatus::OpOk);
             }
@@ -108,8 +108,7 @@ fn a_restored_tenant_equals_its_backup() {
     assert_eq!(exported(&replica), (chunks, expected.to_vec()));
 
     // New revisions follow the restored ones.
-    let generation = Some(TenantGeneration { number: 9, purge: false });
-    let next = Command { generation, ..command(vec![append("notes/todo", "!")]) };
+    let next = command(vec![append("notes/todo", "!")]).for_generation(9);
     let result = replica.run(99_000, next).results.remove(0);
     assert_eq!((result.status(), result.revision), (OpStatus::OpOk, 405));
     assert_eq!(replica.text("notes/todo").unwrap(), "feed horses!");
@@ -139,8 +138,7 @@ fn a_restored_tenant_has_a_feed_but_no_history() {
     assert!(list(usage.revision).changes.is_empty());
     assert_eq!(replica.reader().history_bytes(), 0);
 
-    let generation = Some(TenantGeneration { number: 9, purge: false });
-    let next = Command { generation, ..command(vec![write("notes/large", "small")]) };
+    let next = command(vec![write("notes/large", "small")]).for_generation(9);
     replica.run(99_000, next);
     let version = |revision| {
         let (phext, coordinate) = (PHEXT.to_owned(), at("notes/large").into());
@@ -187,11 +185,11 @@ fn only_a_restore_may_set_revisions_and_times() {
     let result = replica.run(5_000, restoring(vec![append], 0));
     assert_eq!(result.results[0].status(), OpStatus::OpInvalid);
     let totals = RestoredTotals { revision: 99, last_write_ms: 9 };
-    replica.run(5_000, Command { totals: Some(totals.into()), ..command(Vec::new()) });
+    replica.run(5_000, setting_totals(totals));
     assert_eq!(replica.op(write("notes/todo", "hay")).revision, 2, "the totals are unchanged");
     // This also holds for a command in parts whose commit lacks the flag `restoring`.
     let large = Op { text: "y".repeat(700_000).into(), ..forged };
-    let mut parts = in_parts(&Command { restoring: true, ..command(vec![large]) });
+    let mut parts = in_parts(&command(vec![large]).restoring());
     let commit = parts.pop().unwrap();
     for part in parts {
         drop(replica.run(5_000, part));

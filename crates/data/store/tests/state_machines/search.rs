@@ -2,13 +2,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use ranch_proto::Coordinate;
 use ranch_proto::schema::search_scrolls::Query;
-use ranch_proto::schema::{
-    Command, Op, SearchHit, SearchOrder, SearchReply, SearchScrolls, ShardEntry,
-};
+use ranch_proto::schema::{Op, SearchHit, SearchOrder, SearchReply, SearchScrolls, ShardEntry};
 use ranch_proto::sizes::PIECE_BYTES;
 use ranch_proto::versions::Feature;
+use ranch_proto::{Command, Coordinate};
 use ranch_store::ReadError;
 
 use crate::support::*;
@@ -47,7 +45,7 @@ fn small() -> Replica {
         ]),
     );
     let other = vec![in_phext("a", write("1.1.1/1.1.1/1.1.1", "the leader of another tenant"))];
-    replica.run(2, Command { tenant: "william".into(), ..command(other) });
+    replica.run(2, Command::atomic("william", other));
     replica
 }
 
@@ -125,7 +123,7 @@ fn threads_and_interruptions_find_the_same() {
     }
     let large = format!("{}leader", filler.repeat(5 * PIECE_BYTES / filler.len()));
     let large = vec![write("1.1.1/1.1.1/1.2.1", &large)];
-    for part in in_parts(&Command { scroll_max_bytes: Some(64 << 20), ..command(large) }) {
+    for part in in_parts(&command(large).with_scroll_max(64 << 20)) {
         replica.run(1, part);
     }
     assert!(replica.reader().usage(TENANT).unwrap().storage_bytes > 10 << 20);

@@ -1,10 +1,9 @@
 //! Search indexes: they change no result, follow all changes, and stay within their limits.
 
 use proptest::prelude::*;
+use ranch_proto::Command;
 use ranch_proto::schema::search_scrolls::Query;
-use ranch_proto::schema::{
-    Command, Op, Restored, ScopeRule, SearchOrder, SearchReply, SearchScrolls,
-};
+use ranch_proto::schema::{Op, Restored, ScopeRule, SearchOrder, SearchReply, SearchScrolls};
 use ranch_store::{ShardReader, StateOptions};
 
 use crate::costs::{apply_all, numbers, work};
@@ -168,7 +167,7 @@ fn tenants_and_scopes_have_their_own_rankings() {
     let mut replica = Replica::new();
     for (tenant, step) in [("a", 1), ("b", 2)] {
         let ops = (0..1_000).map(|number| task(number, number * step)).collect();
-        replica.run(1, Command { tenant: tenant.into(), ..command(ops) });
+        replica.run(1, Command::atomic(tenant, ops));
     }
     let rule = ScopeRule { pattern: "other/".into(), ..ScopeRule::default() };
     let (all, scoped) = (replica.reader(), &replica.reader().within(&[rule]).unwrap());
@@ -291,7 +290,7 @@ fn a_restored_tenant_does_not_use_the_index_of_its_predecessor() {
     let ops = filler(9).into_iter().chain([write("notes/new", "Leader")]).zip(1..);
     let restored = |revision| Some(Restored { revision, created_ms: 1, modified_ms: 1 });
     let ops = ops.map(|(op, revision)| Op { restored: restored(revision), ..op }).collect();
-    replica.run(3, Command { restoring: true, ..of(5, command(ops)) });
+    replica.run(3, of(5, command(ops)).restoring());
     assert_eq!(leaders(&replica), ["Leader"]);
     replica.reader().maintain_search_index(TENANT);
     assert!(uses_index(&replica, TENANT));
@@ -320,7 +319,7 @@ fn indexes_stay_within_their_limits() {
         ..options()
     });
     for tenant in ["a", "b", "c"] {
-        replica.run(1, Command { tenant: tenant.into(), ..command(filler(40_000)) });
+        replica.run(1, Command::atomic(tenant, filler(40_000)));
     }
     replica.op(write("notes/small", "leader"));
     replica.reader().maintain_search_index(TENANT);

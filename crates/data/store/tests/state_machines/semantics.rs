@@ -1,7 +1,8 @@
 //! Atomicity, usage, limits and malformed commands. `ranch-model` checks results of operations.
 
+use ranch_proto::Command;
 use ranch_proto::schema::{
-    Command, GetScroll, Idempotency, Op, OpStatus, ReadRequest, Usage, read_reply, read_request,
+    GetScroll, Idempotency, Op, OpStatus, ReadRequest, Usage, read_reply, read_request,
 };
 use ranch_proto::sizes::{SCROLL_COST, SCROLL_MAX};
 use ranch_store::StateError;
@@ -87,7 +88,7 @@ fn a_scroll_keeps_the_time_of_its_creation_and_the_last_write_never_goes_back() 
 }
 
 fn limited(quota_bytes: u64, ops: Vec<Op>) -> Command {
-    Command { quota_bytes: Some(quota_bytes), ..command(ops) }
+    command(ops).with_quota(quota_bytes)
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn the_quota_is_exact_and_allows_shrinking() {
 fn scroll_sizes_are_limited() {
     let mut replica = Replica::new();
     let mut limited = |limit: Option<u64>, op: Op| {
-        let command = Command { scroll_max_bytes: limit, ..command(vec![op]) };
+        let command = command(vec![op]).with_scroll_max(limit);
         replica.run(1, command).results.remove(0)
     };
     let too_large = |revision| refused(OpStatus::OpTooLarge, revision);
@@ -146,8 +147,8 @@ fn malformed_commands_are_refused_and_change_nothing() {
     let not_utf8 = Op { text: vec![0xFF].into(), ..good() };
     let malformed = [
         Command { request_id: vec![1; 15].into(), ..command(vec![good()]) },
-        Command { tenant: "a\0b".into(), ..command(vec![good()]) },
-        Command { tenant: String::new(), ..command(vec![good()]) },
+        Command::atomic("a\0b", vec![good()]),
+        Command::atomic("", vec![good()]),
         command(vec![Op { phext: "a\0b".into(), ..good() }]),
         command(vec![Op { phext: String::new(), ..good() }]),
         command(vec![Op { phext: "p".repeat(201), ..good() }]),
@@ -155,10 +156,10 @@ fn malformed_commands_are_refused_and_change_nothing() {
         command(vec![Op { kind: 0, ..good() }]),
         command(vec![Op { kind: 77, ..good() }]),
         command(vec![not_utf8]),
-        Command {
-            idempotency: Some(Idempotency { key: vec![1].into(), content: vec![1; 16].into() }),
-            ..command(vec![good()])
-        },
+        command(vec![good()]).with_idempotency(Some(Idempotency {
+            key: vec![1].into(),
+            content: vec![1; 16].into(),
+        })),
     ];
     for bad in malformed {
         let results = replica.run(1, bad.clone()).results;

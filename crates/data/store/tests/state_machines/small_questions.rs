@@ -8,9 +8,7 @@ use ranch_proto::Coordinate;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::read_reply::Kind as Reply;
 use ranch_proto::schema::read_request::Kind as Ask;
-use ranch_proto::schema::{
-    Command, CountScrolls, ListDifferences, Op, ScanScrolls, Scroll, ScrollCount,
-};
+use ranch_proto::schema::{CountScrolls, ListDifferences, Op, ScanScrolls, Scroll, ScrollCount};
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 
 use crate::costs::{apply_all, ask, numbers, work};
@@ -132,7 +130,7 @@ fn counts_equal_those_of_a_scan_after_any_changes() {
     }
     // The journal no longer has this change.
     let deletion = command(vec![write("f1/new", "x"), delete("f1/new"), write("f1/other", "x")]);
-    replica.run(1_000, Command { drop_history: true, ..deletion });
+    replica.run(1_000, deletion.dropping_history());
     assert_counts(&replica);
     replica.run(1_000, purge(0));
     replica.run(1_000, of(1, command(vec![write("f1/a", "again")])));

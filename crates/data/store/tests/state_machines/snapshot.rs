@@ -5,8 +5,9 @@ use std::sync::Arc;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
-    CallMethod, Command, Membership, MethodCalls, OpStatus, ReplicaSet, SnapshotMeta, TenantCalls,
+    CallMethod, Membership, MethodCalls, OpStatus, ReplicaSet, SnapshotMeta, TenantCalls,
 };
+use ranch_proto::{Command, CommandKind};
 use ranch_raft::Entry;
 use ranch_raft::StateMachine as _;
 use ranch_store::{SnapshotFault, StateMachine};
@@ -32,7 +33,7 @@ fn source() -> Replica {
     }
     let calls = vec![MethodCalls { method: CallMethod::Write.into(), count: 300 }];
     let calls = vec![TenantCalls { tenant: TENANT.into(), calls, ..TenantCalls::default() }];
-    replica.run(5_000, Command { calls, ..Command::default() });
+    replica.run(5_000, Command::upkeep("", CommandKind::Calls(calls)));
     replica.op(write(PARTED, &"ä".repeat(1_300_000)));
     for part in &in_parts(&upload())[..2] {
         replica.run(1_500, part.clone());

@@ -1,10 +1,10 @@
 //! Commands that arrive in parts: they run once and completely, or expire without a trace.
 
 use ranch_proto::schema::{
-    Command, CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry,
-    StagePart, Trial,
+    CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry, StagePart, Trial,
 };
 use ranch_proto::stage::STAGED_BYTES_MAX;
+use ranch_proto::{Command, CommandKind};
 use ranch_store::{STAGED_MS, STAGED_TENANT_MAX, STEP_MAX_MS};
 
 use crate::support::*;
@@ -13,8 +13,7 @@ const A: &str = "1.1.1/1.1.1/1.1.1";
 const LENGTH: usize = 1_300_000;
 
 fn large() -> Command {
-    let scroll_max_bytes = Some(64 << 20);
-    Command { scroll_max_bytes, ..command(vec![append(A, &"x".repeat(LENGTH))]) }
+    command(vec![append(A, &"x".repeat(LENGTH))]).with_scroll_max(64 << 20)
 }
 
 /// Rows of a shard without any data: the last applied entry, the clock, the last forgotten entry,
@@ -71,7 +70,7 @@ fn missing_or_wrong_parts_are_reported_and_can_be_sent_again() {
     replica.run(1, parts[2].clone());
     assert_eq!(status(&replica.run(1, commit.clone())), OpStatus::OpNotStaged);
     let mut wrong = parts[1].clone();
-    let stage = wrong.stage.as_mut().unwrap();
+    let CommandKind::Stage(stage) = &mut wrong.kind else { panic!("not a part") };
     stage.bytes = vec![b'y'; stage.bytes.len()].into();
     replica.run(1, wrong);
     assert_eq!(status(&replica.run(1, commit.clone())), OpStatus::OpNotStaged);
@@ -92,10 +91,10 @@ fn a_tenant_cannot_commit_an_upload_of_another() {
     for part in parts {
         replica.run(1, part);
     }
-    let foreign = Command { tenant: "will-b".into(), ..commit.clone() };
+    let foreign = commit.clone().for_tenant("will-b");
     assert_eq!(status(&replica.run(2, foreign)), OpStatus::OpNotStaged);
     // A tenant cannot stage a command for another one either.
-    let mut forged = in_parts(&Command { tenant: "ann".into(), ..large() });
+    let mut forged = in_parts(&large().for_tenant("ann"));
     let last = forged.len() - 1;
     for command in &mut forged {
         command.tenant = "will-b".into();
@@ -113,9 +112,11 @@ fn a_tenant_cannot_commit_an_upload_of_another() {
 }
 
 fn trial_of(command: &Command) -> Command {
-    let ops = command.ops.iter().map(|op| Op { text: bytes::Bytes::new(), ..op.clone() }).collect();
-    let text_bytes = command.ops.iter().map(|op| op.text.len() as u32).collect();
-    Command { ops: Vec::new(), trial: Some(Box::new(Trial { ops, text_bytes })), ..command.clone() }
+    let ops =
+        command.ops().iter().map(|op| Op { text: bytes::Bytes::new(), ..op.clone() }).collect();
+    let text_bytes = command.ops().iter().map(|op| op.text.len() as u32).collect();
+    let (trial, independent) = (Box::new(Trial { ops, text_bytes }), command.is_independent());
+    command.with_kind(CommandKind::Trial { trial, independent })
 }
 
 #[test]
@@ -124,12 +125,9 @@ fn a_trial_predicts_a_refusal_and_changes_nothing() {
     let (mut tried, mut untried) = (Replica::new(), Replica::new());
     let text = "x".repeat(LENGTH);
     let idempotency = Some(Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() });
-    let limited = |ops| Command {
-        quota_bytes: Some(2 * LENGTH as u64 + 1_000),
-        scroll_max_bytes: Some(2 * LENGTH as u64),
-        ..command(ops)
-    };
-    let keyed = || Command { idempotency: idempotency.clone(), ..limited(vec![append(A, &text)]) };
+    let limited =
+        |ops| command(ops).with_quota(2 * LENGTH as u64 + 1_000).with_scroll_max(2 * LENGTH as u64);
+    let keyed = || limited(vec![append(A, &text)]).with_idempotency(idempotency.clone());
     let both = || vec![write(B, &text), append(A, &text)];
     for (command, is_refused) in [
         (limited(vec![append(A, &text)]), false),
@@ -139,7 +137,7 @@ fn a_trial_predicts_a_refusal_and_changes_nothing() {
         (keyed(), false),
         (limited(vec![append(A, &text)]), true),
         (limited(vec![write(B, &text)]), true),
-        (Command { independent: true, ..limited(both()) }, true),
+        (limited(both()).independently(), true),
         (limited(vec![at_revision(1, write(A, &text))]), true),
         (limited(vec![write(B, &text), read(A), delete(A)]), true),
         (limited(vec![write(B, &text), delete(A)]), false),
@@ -183,7 +181,7 @@ fn reserving(id: u8) -> Command {
     let upload = vec![id; 16].into();
     let stage =
         StagePart { upload, part: 0, parts, length, bytes: "p".into(), ..StagePart::default() };
-    Command { stage: Some(Box::new(stage)), ..command(Vec::new()) }
+    Command::request(TENANT, CommandKind::Stage(Box::new(stage)))
 }
 
 #[test]
@@ -195,7 +193,7 @@ fn staged_bytes_are_limited_and_idle_uploads_are_replaced() {
     }
     let full = OpStatus::OpStagingFull;
     assert_eq!(status(&replica.run(1_000, reserving(fit))), full);
-    let other = Command { tenant: "ann".into(), ..reserving(fit) };
+    let other = reserving(fit).for_tenant("ann");
     assert_eq!(
         status(&replica.run(1_000, other)),
         OpStatus::OpOk,
@@ -212,7 +210,7 @@ fn staged_bytes_are_limited_and_idle_uploads_are_replaced() {
 #[test]
 fn a_purge_deletes_uploads_and_parts() {
     let mut replica = Replica::new();
-    replica.run(1, Command { tenant: "ann".into(), ..large() });
+    replica.run(1, large().for_tenant("ann"));
     let before = replica.rows().pairs;
     let (done, mut under_way) = (in_parts(&large()), in_parts(&large()));
     let commit = under_way.pop().unwrap();
@@ -228,9 +226,9 @@ fn a_purge_deletes_uploads_and_parts() {
     // A restore uses revision 1 again, and the hash state of the old text must not be continued.
     let restored = Some(Restored { revision: 1, created_ms: 1, modified_ms: 1 });
     let ops = || vec![Op { restored, ..write(A, &"b".repeat(LENGTH)) }, append(A, "c")];
-    let anew = Command { restoring: true, ..of(1, large()) };
+    let anew = of(1, large()).restoring();
     for op in ops() {
-        replica.run(6, Command { ops: vec![op], ..with_new_id(&anew) });
+        replica.run(6, with_new_id(&anew.with_kind(CommandKind::ops(vec![op], false))));
     }
     let (header, text) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
     assert_eq!((header.revision, text.len()), (2, LENGTH + 1));
@@ -266,7 +264,8 @@ fn malformed_parts_and_commits_are_refused() {
     let mut replica = Replica::new();
     let part = |change: fn(&mut StagePart)| {
         let mut command = in_parts(&large()).remove(0);
-        change(command.stage.as_mut().unwrap());
+        let CommandKind::Stage(part) = &mut command.kind else { panic!("not a part") };
+        change(part);
         command
     };
     for bad in [
@@ -277,15 +276,15 @@ fn malformed_parts_and_commits_are_refused() {
         part(|p| p.length = STAGED_BYTES_MAX + 1),
         part(|p| p.bytes = Vec::new().into()),
         part(|p| p.bytes = vec![0; 512 << 10].into()),
-        Command { tenant: "a\0b".into(), ..part(|_| ()) },
+        part(|_| ()).for_tenant("a\0b"),
     ] {
         assert_eq!(status(&replica.run(1, bad.clone())), OpStatus::OpInvalid, "{bad:?}");
     }
     assert_eq!(replica.rows().pairs, BARE);
-    let commit = Command { commit: Some(Box::default()), ..command(Vec::new()) };
+    let commit = Command::request(TENANT, CommandKind::Commit(Box::default()));
     assert_eq!(status(&replica.run(1, commit)), OpStatus::OpNotStaged);
     // The assembled command must be valid, and not a part or commit itself.
-    for inside in [part(|_| ()), Command { commit: Some(Box::default()), ..large() }] {
+    for inside in [part(|_| ()), large().with_kind(CommandKind::Commit(Box::default()))] {
         let answers = in_parts(&inside).into_iter().map(|command| replica.run(2, command));
         assert_eq!(status(&answers.last().unwrap()), OpStatus::OpInvalid);
     }

@@ -1,25 +1,28 @@
-//! A replica of one shard in a directory of its own, and short constructors for commands.
+//! A replica of one shard in a directory of its own, and short constructors for operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use prost::Message;
+use ranch_proto::Command;
 use ranch_proto::coordinate::Coordinate;
-use ranch_proto::ids::{GroupId, RequestId};
+use ranch_proto::ids::GroupId;
 use ranch_proto::schema::LogId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
-    Command, CommandResult, Op, OpResult, OpStatus, ReadRequest, ShardEntry, TenantGeneration,
-    op::Kind, read_reply, read_request,
+    CommandResult, Op, OpResult, OpStatus, ReadRequest, ShardEntry, op::Kind, read_reply,
+    read_request,
 };
-use ranch_proto::stage::CommandParts;
+
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_raft::Entry;
 use ranch_store::{
     ApplyResult, LeaderTime, ShardReader, SnapshotServer, StateMachine, StateOptions, StateStore,
 };
 use rocksdb::perf::{PerfContext, PerfStatsLevel, set_perf_stats};
+
+pub use crate::commands::*;
 
 pub const GROUP: GroupId = GroupId(3);
 pub const TENANT: &str = "will";
@@ -269,39 +272,6 @@ pub fn leader_at(now_ms: u64) -> LeaderTime {
 /// An entry of the last cluster version that kept texts of up to 1 MiB in body rows.
 pub fn entry_without_text_rows(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
     ShardEntry { version: Feature::TextRows.since() - 1, stamp_ms, commands, clock: None }
-}
-
-pub fn command(ops: Vec<Op>) -> Command {
-    Command { request_id: random_id(), tenant: TENANT.into(), ops, ..Command::default() }
-}
-
-/// The same command for a generation of its tenant.
-pub fn of(generation: u64, command: Command) -> Command {
-    Command { generation: Some(TenantGeneration { number: generation, purge: false }), ..command }
-}
-
-/// The command that purges a generation of the tenant.
-pub fn purge(generation: u64) -> Command {
-    let generation = Some(TenantGeneration { number: generation, purge: true });
-    Command { generation, ..command(Vec::new()) }
-}
-
-/// The same command under a new request id.
-pub fn with_new_id(command: &Command) -> Command {
-    Command { request_id: random_id(), ..command.clone() }
-}
-
-pub fn random_id() -> bytes::Bytes {
-    RequestId::random().0.to_vec().into()
-}
-
-/// The commands that bring a command in parts. The last one commits it.
-pub fn in_parts(command: &Command) -> Vec<Command> {
-    let cut = CommandParts::new(command.clone());
-    let parts = (0..cut.parts()).map(|part| cut.part(part));
-    let (quota_bytes, scroll_max_bytes) = (command.quota_bytes, command.scroll_max_bytes);
-    let commit = Command { quota_bytes, scroll_max_bytes, ..cut.commit() };
-    parts.chain([commit]).collect()
 }
 
 pub fn key(coordinate: &str) -> Vec<u8> {

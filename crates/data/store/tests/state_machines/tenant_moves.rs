@@ -1,8 +1,9 @@
 //! A tenant moves between the state machines of two shards, and the meta group decides the outcome.
 
+use ranch_proto::Command;
 use ranch_proto::schema::{
-    AdvanceTenantMove, Command, CommandResult, Idempotency, MetaStatus, MoveReason, MoveStep,
-    MoveTenant, MovedRows, Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantRecord,
+    AdvanceTenantMove, CommandResult, Idempotency, MetaStatus, MoveReason, MoveTenant, MovedRows,
+    Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantRecord,
     advance_tenant_move::Step as Advance, get_version::At, meta_command::Action, move_step::Step,
     range_op, tenant_move::Phase,
 };
@@ -26,7 +27,7 @@ const ATTEMPT: u64 = 50;
 
 /// A command of a router that knows of the move `arrived`.
 fn routed(arrived: u64, ops: Vec<Op>) -> Command {
-    Command { arrived: Some(arrived), ..of(7, command(ops)) }
+    of(7, command(ops)).arrived_at(arrived)
 }
 
 fn run(replica: &mut Replica, command: Command) -> CommandResult {
@@ -39,8 +40,7 @@ fn status(replica: &mut Replica, command: Command) -> OpStatus {
 }
 
 fn try_step(replica: &mut Replica, attempt: u64, step: Step) -> OpStatus {
-    let move_step = Some(Box::new(MoveStep { attempt, step: Some(step) }));
-    status(replica, Command { move_step, request_id: <_>::default(), ..routed(0, Vec::new()) })
+    status(replica, with_tenure(move_step(attempt, step), 0))
 }
 
 #[track_caller]
@@ -61,7 +61,7 @@ impl Move {
     fn begin() -> Self {
         let (mut source, mut target) = (Replica::new(), Replica::new());
         assert_eq!(status(&mut source, routed(0, vec![write(A, "1")])), OpStatus::OpOk);
-        run(&mut target, Command { tenant: "other".into(), ..command(vec![write(A, "theirs")]) });
+        run(&mut target, Command::atomic("other", vec![write(A, "theirs")]));
         let rows = TenantSource::open(source.reader(), TENANT);
         step(&mut source, Step::Prepare(true));
         step(&mut target, Step::Begin(true));
@@ -103,9 +103,7 @@ impl Move {
     }
 
     fn erase_history(&mut self, path: &str) {
-        let generation = routed(0, Vec::new()).generation;
-        let erasure = range(range_op::Kind::EraseHistory, path, |_| ());
-        run(&mut self.source, Command { generation, ..erasure });
+        run(&mut self.source, of(7, range(range_op::Kind::EraseHistory, path, |_| ())));
     }
 
     /// Completes an attempt whose rows are copied.
@@ -178,15 +176,15 @@ fn a_moved_file_keeps_its_parts_together_and_each_part_is_sent_once() {
     assert_eq!(sent as u64, rows_of(&moving.source, Kind::Part));
     moving.finish();
     assert!(moving.target.store().pending_moves().unwrap().is_none());
-    assert_cheap_erasure(&mut moving.target, |it| Command { arrived: Some(ATTEMPT), ..of(7, it) });
+    assert_cheap_erasure(&mut moving.target, |it| of(7, it).arrived_at(ATTEMPT));
 }
 
 #[test]
 fn a_part_arrives_although_only_a_list_that_the_copy_has_passed_still_names_it() {
     let (mut moving, text) = (Move::begin(), noise(100, 60_000));
     let add = |source: &mut Replica, parts: &[_]| {
-        let add_parts = Some(Box::new(adding(1, text.len(), 0, parts)));
-        let add = Command { add_parts, scroll_max_bytes: Some(1 << 30), ..routed(0, Vec::new()) };
+        let add =
+            with_tenure(add_parts(adding(1, text.len(), 0, parts)), 0).with_scroll_max(1 << 30);
         assert_eq!(status(source, add), OpStatus::OpOk);
     };
     add(&mut moving.source, &[]);
@@ -233,7 +231,7 @@ fn the_moves_of_a_node_share_the_memory_for_changed_keys() {
     let writes = || (0..5_000).map(|n| write(&format!("{folder}{n}"), "x")).collect();
     run(&mut moving.source, routed(0, writes()));
     assert!(!moving.rows.backlog().is_full());
-    run(&mut moving.source, Command { tenant: "ann".into(), ..command(writes()) });
+    run(&mut moving.source, Command::atomic("ann", writes()));
     assert!(moving.rows.backlog().is_full() && other.backlog().is_full());
     moving.pass(MovePass::CatchUp);
     assert!(!moving.rows.backlog().is_full() && !other.backlog().is_full());
@@ -273,8 +271,7 @@ fn a_retry_that_crosses_the_switch_is_applied_once() {
 fn an_erasure_at_the_previous_version_sends_no_new_kind_of_row() {
     let mut moving = Move::begin();
     moving.pass(MovePass::Copy);
-    let generation = routed(0, Vec::new()).generation;
-    let erasure = Command { generation, ..range(range_op::Kind::EraseHistory, A, |_| ()) };
+    let erasure = of(7, range(range_op::Kind::EraseHistory, A, |_| ()));
     moving.source.apply(&[ShardEntry { version: 7, ..entry(1_000, vec![erasure]) }]);
     moving.rows.begin(MovePass::CatchUp).unwrap();
     let mut has_erased = false;
@@ -290,11 +287,11 @@ fn a_retry_gets_its_reads_from_the_target() {
     let mut moving = Move::begin();
     moving.pass(MovePass::Copy);
     let idempotency = Some(Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() });
-    let take = Command { idempotency, ..routed(0, vec![read(A), delete(A)]) };
+    let take = routed(0, vec![read(A), delete(A)]).with_idempotency(idempotency);
     let first = run(&mut moving.source, take.clone());
     moving.pass(MovePass::CatchUp);
     moving.finish();
-    let again = run(&mut moving.target, Command { arrived: Some(ATTEMPT), ..with_new_id(&take) });
+    let again = run(&mut moving.target, with_new_id(&take).arrived_at(ATTEMPT));
     assert_eq!(
         (again.results[0].text.as_deref(), &again.results),
         (Some(&b"1"[..]), &first.results)
@@ -312,7 +309,7 @@ fn the_source_refuses_writes_from_the_hold_on() {
     assert_eq!(status(&mut moving.source, late.clone()), OpStatus::OpHeld, "passed the fence");
     moving.finish();
     assert_eq!(status(&mut moving.source, late.clone()), OpStatus::OpMoved, "passed the fence");
-    let relocated = Command { arrived: Some(ATTEMPT), ..late };
+    let relocated = late.arrived_at(ATTEMPT);
     assert_eq!(status(&mut moving.target, relocated), OpStatus::OpOk);
     assert_eq!(moving.target.text(A).as_deref(), Some("1late"));
 }
@@ -322,7 +319,7 @@ fn idempotency_keys_and_uploads_continue_on_the_target() {
     let mut moving = Move::begin();
     let keyed = |arrived| {
         let idempotency = Idempotency { key: vec![1; 16].into(), content: vec![2; 16].into() };
-        Command { idempotency: Some(idempotency), ..routed(arrived, vec![append(A, "2")]) }
+        routed(arrived, vec![append(A, "2")]).with_idempotency(Some(idempotency))
     };
     let first = run(&mut moving.source, keyed(0));
     let text = "€".repeat(500_000);
@@ -341,8 +338,7 @@ fn idempotency_keys_and_uploads_continue_on_the_target() {
 }
 
 fn with_tenure(command: Command, arrived: u64) -> Command {
-    let Command { generation, arrived, .. } = routed(arrived, Vec::new());
-    Command { generation, arrived, ..command }
+    Command { tenure: routed(arrived, Vec::new()).tenure, ..command }
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! Whatever a key without the right to erase does, its changes can be undone.
 
+use ranch_proto::Command;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, KeyAncestors, OpStatus};
+use ranch_proto::schema::{KeyAncestors, OpStatus};
 
 use crate::eviction::flood;
 use crate::parts_support::{Leader, MIB, file, noise};
@@ -15,7 +16,7 @@ const NOTES: [usize; 3] = [100, 9_000, 90_000];
 /// The command of a key that descends from `k-agent`.
 fn by(key_id: &str, undo_account: u64, command: Command) -> Command {
     let ancestors = KeyAncestors { key_ids: vec!["k-agent".into()], undo_account };
-    Command { key_id: key_id.into(), ancestors: Some(Box::new(ancestors)), ..command }
+    command.by_key(key_id).with_ancestors(ancestors)
 }
 
 /// Takes one step of a way to fill the history. Returns false if the key is refused.
@@ -30,7 +31,7 @@ fn churn(leader: &mut Leader, way: &str, step: u64) -> bool {
         "uploads" => vec![command(vec![leader.upload(0, file("own/a", &text(200_000)))])],
         "scratch" => vec![command(vec![write("own/a", &text(60_000))]), remove("own/")],
         "full disk" => {
-            let deletion = Command { drop_history: true, ..command(vec![delete("own/a")]) };
+            let deletion = command(vec![delete("own/a")]).dropping_history();
             vec![command(vec![write("own/a", &text(60_000))]), deletion]
         }
         "full quota" => vec![command(vec![write(&format!("own/n{step}"), &text(20_000))])],
@@ -42,7 +43,7 @@ fn churn(leader: &mut Leader, way: &str, step: u64) -> bool {
         _ => vec![command(vec![write("own/a", &text(60_000))]), restore("own/", start)],
     };
     let key_id = if way == "children" { format!("k-{step}") } else { "k-0".to_owned() };
-    commands.into_iter().map(|it| by(&key_id, 7, it)).all(|command| match command.range {
+    commands.into_iter().map(|it| by(&key_id, 7, it)).all(|command| match command.range_op() {
         Some(_) => leader.finish(&command) != State::UndoFull,
         None => leader.propose(&command).results[0].status() != OpStatus::OpUndoFull,
     })
@@ -87,12 +88,12 @@ fn a_busy_key_is_thinned_out_or_refused_and_evicts_nothing() {
         leader.assert_counts();
 
         leader.now_ms += 20 * 3_600_000;
-        leader.propose(&Command { history_ms: Some(0), ..command(vec![write("diary", "later")]) });
+        leader.propose(&command(vec![write("diary", "later")]).with_history_ms(0));
         assert!(churn(&mut leader, way, 60), "the account has outlived its versions");
         leader.finish(&remove("*"));
         leader.now_ms += 20 * 3_600_000;
         for _ in 0..10 {
-            leader.propose(&Command { history_ms: Some(0), ..command(vec![write("last", "x")]) });
+            leader.propose(&command(vec![write("last", "x")]).with_history_ms(0));
         }
         leader.assert_all_is_freed();
     }
@@ -170,7 +171,7 @@ fn deleting_a_flood_on_a_full_disk_keeps_what_the_key_has_replaced() {
     let mut leader = Leader::new();
     let original = leader.change(write("note", "original"));
     leader.propose(&by("k-0", 7, command(vec![write("note", "wrong"), write("flood", "x")])));
-    leader.propose(&Command { drop_history: true, ..command(vec![delete("flood")]) });
+    leader.propose(&command(vec![delete("flood")]).dropping_history());
     assert_eq!(leader.text_at("note", original).as_deref(), Some("original"));
     leader.assert_sound();
 }

@@ -4,9 +4,8 @@ mod passes;
 
 use bytes::Bytes;
 use ranch_proto::schema::search_scrolls::Query;
-use ranch_proto::schema::{
-    Command, Op, OpStatus, QueryVector, SearchScrolls, StoreVectors, range_op,
-};
+use ranch_proto::schema::{Op, OpStatus, QueryVector, SearchScrolls, StoreVectors, range_op};
+use ranch_proto::{Command, CommandKind};
 use ranch_store::keys::Kind;
 use ranch_store::{Embedded, Vector, VectorOptions, VectorPass, is_postponed};
 
@@ -24,7 +23,7 @@ fn vector(text: &str) -> Bytes {
 }
 
 fn storing(vectors: StoreVectors) -> Command {
-    Command { vectors: Some(Box::new(vectors)), ..command(Vec::new()) }
+    Command::request(TENANT, CommandKind::Vectors(Box::new(vectors)))
 }
 
 fn store(replica: &mut Replica, vectors: StoreVectors) -> OpStatus {
@@ -205,7 +204,7 @@ fn a_long_text_moves_in_steps_without_the_model() {
 #[test]
 fn vectors_go_although_their_deletions_are_forgotten() {
     let mut replica = with(vec![write("x", "apple"), write("y", "banana"), write("z", "cherry")]);
-    let forgetful = |ops| Command { drop_history: true, ..command(ops) };
+    let forgetful = |ops| command(ops).dropping_history();
     replica.run(2, forgetful(vec![delete("x"), delete("z")]));
     for round in 0..2 {
         let paths: Vec<_> = (0..5_000).map(|n| format!("n{round}-{n}")).collect();

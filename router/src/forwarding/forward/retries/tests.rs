@@ -1,7 +1,8 @@
 //! Runs the state machine through every short sequence of outcomes, and checks its promises.
 
+use ranch_proto::Command;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, CommandResult, OpResult, RangeProgress, RecordCall};
+use ranch_proto::schema::{CommandResult, OpResult, RangeProgress, RecordCall};
 
 use super::*;
 
@@ -66,7 +67,8 @@ struct Run {
 
 impl Run {
     fn new(kind: RequestKind) -> Self {
-        let command = Command { sent_after: Some(SENT_AFTER), ..Command::default() };
+        let mut command = Command::default();
+        command.retry.sent_after = Some(SENT_AFTER);
         let body = Some(request::Body::Command(command));
         let request =
             Request { body, record_call: Some(RecordCall::default()), ..Request::default() };
@@ -94,7 +96,7 @@ impl Run {
 
     fn sent_after(&self) -> Option<u64> {
         let Some(request::Body::Command(command)) = &self.request.body else { return None };
-        command.sent_after
+        command.retry.sent_after
     }
 }
 

@@ -13,10 +13,11 @@ use ranch_api::admin::{
     BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals, FinishRestoreResponse,
     RestoredChunk,
 };
+use ranch_proto::Command;
 use ranch_proto::backup;
 use ranch_proto::hex;
 use ranch_proto::schema::{
-    BackupScroll, Command, FinishRestore, Op, OpStatus, ReadRequest, RestoreTenant, Restored,
+    BackupScroll, FinishRestore, Op, OpStatus, ReadRequest, RestoreTenant, Restored,
     RestoredTotals, Role, TenantRecord, TenantUsage, Usage, meta_command::Action, op, read_reply,
     read_request,
 };
@@ -128,23 +129,23 @@ pub async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response
 
 /// Groups scrolls into commands that fit into log entries.
 fn commands(tenant: &str, scrolls: Vec<BackupScroll>) -> Vec<Command> {
-    let mut commands: Vec<Command> = Vec::new();
+    let mut lists: Vec<Vec<Op>> = Vec::new();
     let mut bytes = usize::MAX;
     for scroll in scrolls {
         let size = scroll.phext.len() + scroll.coordinate.len() + scroll.text.len() + SCROLL_BYTES;
         let size = size + scroll.media_type.len();
-        let is_full = commands.last().is_some_and(|last| last.ops.len() == COMMAND_SCROLLS);
+        let is_full = lists.last().is_some_and(|last| last.len() == COMMAND_SCROLLS);
         if is_full || bytes.saturating_add(size) > COMMAND_TEXTS {
             bytes = 0;
-            commands.push(Command::independent(tenant, Vec::new()));
+            lists.push(Vec::new());
         }
         bytes += size;
         // The first scroll always starts a command.
-        if let Some(command) = commands.last_mut() {
-            command.ops.push(op_of(scroll));
+        if let Some(ops) = lists.last_mut() {
+            ops.push(op_of(scroll));
         }
     }
-    commands
+    lists.into_iter().map(|ops| Command::independent(tenant, ops)).collect()
 }
 
 fn op_of(scroll: BackupScroll) -> Op {
@@ -298,13 +299,13 @@ mod tests {
         };
         let sizes = (1..400).map(|n| scroll(n, n as usize * 10)).chain([scroll(400, 2 << 20)]);
         let tiny = commands("will", (1..=600).map(|n| scroll(n, 1)).collect());
-        assert!(tiny.iter().map(|command| command.ops.len()).eq([256, 256, 88]));
+        assert!(tiny.iter().map(|command| command.ops().len()).eq([256, 256, 88]));
         let commands = commands("will", sizes.collect());
-        let revisions = commands.iter().flat_map(|command| &command.ops);
+        let revisions = commands.iter().flat_map(Command::ops);
         let revisions = revisions.map(|op| op.restored.unwrap().revision);
         assert!(revisions.eq(1..=400));
         let (large, small) = commands.split_last().unwrap();
-        assert_eq!(large.ops.len(), 1);
+        assert_eq!(large.ops().len(), 1);
         assert!(small.len() > 2);
         assert!(small.iter().all(|command| command.encoded_len() < COMMAND_BYTES_MAX));
     }

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use prost::Message as _;
-use ranch_proto::Coordinate;
 use ranch_proto::schema::{
-    Command, Idempotency, Op, OpResult, OpStatus, ReadReply, ReadRequest, TenantUsage, op::Kind,
-    read_reply, read_request,
+    Idempotency, Op, OpResult, OpStatus, ReadReply, ReadRequest, TenantUsage, op::Kind, read_reply,
+    read_request,
 };
 use ranch_proto::sizes::SCROLL_COST;
+use ranch_proto::{Command, Coordinate};
 
 use crate::forwarding::app::App;
 use crate::forwarding::auth::Caller;
@@ -62,9 +62,9 @@ pub async fn execute(
 
 /// Splits a command into parts. An empty result means that it must not be split.
 fn plan(command: &Command) -> Vec<Part> {
-    let ops = &command.ops;
+    let ops = command.ops();
     // The limit on the texts that a command reads applies to the whole batch.
-    if !command.independent || ops.iter().any(|op| op.kind() == Kind::Read) {
+    if !command.is_independent() || ops.iter().any(|op| op.kind() == Kind::Read) {
         return Vec::new();
     }
     // The parts have equal sizes, because a node would let a small last part overtake the others.
@@ -88,7 +88,7 @@ fn plan(command: &Command) -> Vec<Part> {
     }
     // A shard keeps no key for a command that changed nothing. A retry executes that command
     // again, which must not happen after a later operation on the same scroll.
-    if command.idempotency.is_some() && parts.iter().any(|part| part.after > 0) {
+    if command.retry.idempotency.is_some() && parts.iter().any(|part| part.after > 0) {
         return Vec::new();
     }
     parts
@@ -117,7 +117,7 @@ async fn execute_parts(
         return Ok(first.into_iter().map(Ok).collect());
     }
     let mut outcomes: Vec<Outcome> = first.into_iter().map(Ok).collect();
-    let is_pipelined = parts.len() > 2 && fits_quota(app, caller, &whole.ops).await;
+    let is_pipelined = parts.len() > 2 && fits_quota(app, caller, whole.ops()).await;
     let window = if is_pipelined { IN_FLIGHT } else { 1 };
     let (mut in_flight, mut done, mut failure) = (FuturesOrdered::new(), 1, None);
     loop {
@@ -143,26 +143,26 @@ async fn execute_parts(
         Some(ForwardError::OutcomeUnknown) => ForwardError::Unavailable,
         failure => failure.unwrap_or(ForwardError::Overloaded),
     };
-    outcomes.resize(whole.ops.len(), Err(unsent));
+    outcomes.resize(whole.ops().len(), Err(unsent));
     // Clients retry a 503 with the same key, which completes the batch.
     let is_temporary = matches!(
         unsent,
         ForwardError::Unavailable | ForwardError::Overloaded | ForwardError::TooManyRefusals
     );
-    if whole.idempotency.is_some() && is_temporary && outcomes.iter().any(Result::is_err) {
+    if whole.retry.idempotency.is_some() && is_temporary && outcomes.iter().any(Result::is_err) {
         return Err(ForwardError::OutcomeUnknown);
     }
     Ok(outcomes)
 }
 
 fn part_of(whole: &Command, number: usize, ops: Range<usize>) -> Command {
-    let idempotency = whole.idempotency.clone().map(|Idempotency { key, content }| {
+    let idempotency = whole.retry.idempotency.clone().map(|Idempotency { key, content }| {
         // The first part uses the batch's own key, so that a reuse of this key for another request
         // is detected.
         let key = if number == 0 { key } else { hash([&key, &(number as u64).to_be_bytes()]) };
         Idempotency { key, content }
     });
-    Command::independent(&whole.tenant, whole.ops[ops].to_vec()).with_idempotency(idempotency)
+    Command::independent(&whole.tenant, whole.ops()[ops].to_vec()).with_idempotency(idempotency)
 }
 
 /// Whether the quota has room for all operations, so that their order does not matter.
@@ -192,7 +192,7 @@ mod tests {
             text: vec![b'x'; text_bytes].into(),
             ..Op::default()
         };
-        Command { independent: true, ops: scrolls.map(write).collect(), ..Command::default() }
+        Command::independent("t", scrolls.map(write).collect())
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(sizes(command(1..=513, 1)), [171, 171, 171]);
         assert_eq!(sizes(command(1..=5, 100_000)), [2, 2, 1]);
         assert_eq!(sizes(command(1..=2, 1 << 20)), [1, 1]);
-        assert!(sizes(Command { independent: false, ..command(1..=513, 1) }).is_empty());
+        assert!(sizes(Command::atomic("t", command(1..=513, 1).take_ops())).is_empty());
     }
 
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         let mut command = command([1, 2, 1, 3, 2, 2].into_iter(), BYTES_MAX);
         let after: Vec<_> = plan(&command).iter().map(|part| part.after).collect();
         assert_eq!(after, [0, 0, 1, 0, 2, 5]);
-        command.idempotency = Some(Idempotency::default());
+        command.retry.idempotency = Some(Idempotency::default());
         assert!(plan(&command).is_empty());
     }
 }

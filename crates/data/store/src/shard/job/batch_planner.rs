@@ -4,9 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use prost::Message as _;
-use ranch_proto::schema::{
-    BatchEnd, Command, CommandResult, Job, JobCursor, OpResult, OpStatus, StepPlan,
-};
+use ranch_proto::Command;
+use ranch_proto::schema::{BatchEnd, CommandResult, Job, JobCursor, OpResult, OpStatus, StepPlan};
 
 use super::MALFORMED;
 use super::batch_slices::{self, Slice, detached};
@@ -49,7 +48,7 @@ impl BatchPlanner {
                 }
             }
         }
-        let ops = std::mem::take(&mut command.ops);
+        let ops = command.take_ops();
         Ok(Self {
             command: detached(&command),
             slices: batch_slices::divide(encoded, &ops, cursor.offset).ok_or(MALFORMED)?,
@@ -60,13 +59,18 @@ impl BatchPlanner {
     }
 
     /// Ends a job without running an operation.
-    pub(super) fn answering(command: Command, answer: CommandResult, is_remembered: bool) -> Self {
+    pub(super) fn answering(
+        mut command: Command,
+        answer: CommandResult,
+        is_remembered: bool,
+    ) -> Self {
         let mut refusal = Vec::new();
         if is_remembered {
             Outcome::of(&answer.results).encode(&mut refusal);
         }
+        command.take_ops();
         Self {
-            command: detached(&Command { ops: Vec::new(), ..command }),
+            command: detached(&command),
             slices: VecDeque::new(),
             used_after: 0,
             end: BatchEnd { is_remembered, refusal: refusal.into() },
@@ -120,7 +124,7 @@ fn check(
             Lookup::Known(_) => return Ok(Err(refuse(command, OpStatus::OpKeyReused))),
             Lookup::Free { .. } | Lookup::Unknown => None,
         },
-        None if command.idempotency.is_some() => {
+        None if command.retry.idempotency.is_some() => {
             return Ok(Err(refuse(command, OpStatus::OpInvalid)));
         }
         None => None,

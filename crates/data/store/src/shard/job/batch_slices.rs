@@ -6,10 +6,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
+use ranch_proto::command::OPS_FIELD;
 use ranch_proto::job::{change_work, step_text_bytes, step_work};
 use ranch_proto::schema::step_plan::Action;
 use ranch_proto::schema::{LongOp, Op, Span, op::Kind};
-use ranch_proto::stage::{OPS_FIELD, TEXT_FIELD};
+use ranch_proto::stage::TEXT_FIELD;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::scrolls::batch_scrolls::UploadedText;

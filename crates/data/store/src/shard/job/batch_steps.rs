@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_proto::ids::RequestId;
-use ranch_proto::schema::{BatchEnd, Command, LongOp, Op, OpResult, Span};
+use ranch_proto::schema::{BatchEnd, LongOp, Op, OpResult, Span};
+use ranch_proto::{Command, CommandKind};
 
 use super::{Applying, JobHandler, MALFORMED};
 use crate::db::apply::request_ids::Answer as _;
@@ -21,13 +22,17 @@ type Applied = Result<Option<Vec<OpResult>>, StateError>;
 impl Applying<'_> {
     /// A command with some operations of the job.
     fn with_ops(&self, mut ops: Vec<Op>) -> Command {
-        if !self.command.independent {
+        if !self.command.is_independent() {
             // The leader has checked the conditions, and a recovery may have changed the revisions.
             for op in &mut ops {
                 op.if_revision = None;
             }
         }
-        Command { ops, independent: true, ..self.command.clone() }
+        let mut command = self.command.clone();
+        if let CommandKind::Ops(list) = &mut command.kind {
+            (list.ops, list.independent) = (ops, true);
+        }
+        command
     }
 }
 
@@ -38,7 +43,7 @@ impl JobHandler<'_> {
         span: Span,
         batch: &mut ApplyBatch,
     ) -> Applied {
-        let ops = Command::decode(self.load(step, span, batch)?).map_err(|_| MALFORMED)?.ops;
+        let ops = Command::decode(self.load(step, span, batch)?).map_err(|_| MALFORMED)?.take_ops();
         let command = step.with_ops(ops);
         if !self.executor.prepare(&command, batch)? {
             return Ok(None);

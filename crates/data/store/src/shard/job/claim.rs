@@ -114,13 +114,13 @@ pub(super) fn adapt(
         job.stamp_ms = time.stamp_ms;
     }
     let mut command = plan.command.take().ok_or(MALFORMED)?;
-    if let Some(op) = &mut command.range {
+    if let Some(op) = command.range_op_mut() {
         op.mark = job.mark();
     }
     if let Some(end) = plan.range_end.as_mut().filter(|_| job.mark() > 0) {
         (end.mark, end.undo_at) = (job.mark(), job.mark() - 1);
     }
-    if command.independent {
+    if command.is_independent() {
         // Each operation meets the quota as it did in the check, for which the room is reserved.
         let planned = plan.used_after.cast_signed() - job.growth;
         command = without_growth(command, planned - usage.used_bytes().cast_signed());

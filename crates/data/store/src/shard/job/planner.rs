@@ -7,8 +7,9 @@ use prost::Message as _;
 use ranch_platform::host;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{
-    Command, CommandResult, Job, JobState, JobStep, OpStatus, RangeProgress, Span, StepPlan,
+    CommandResult, Job, JobState, JobStep, OpStatus, RangeProgress, Span, StepPlan,
 };
+use ranch_proto::{Command, CommandKind};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::MALFORMED;
@@ -102,8 +103,8 @@ impl JobPlanner {
         self.may_plan_ahead = job.phase() == Phase::Changing && !is_last;
         let (plan, work_us) = (plan.encode_to_vec().into(), work / ROW_WORK);
         let number = job.steps + waiting;
-        let command =
-            Command::job_step(rows.tenant, JobStep { job: job.id, number, plan, work_us });
+        let step = Box::new(JobStep { job: job.id, number, plan, work_us });
+        let command = Command::upkeep(rows.tenant, CommandKind::JobStep(step));
         Ok(JobAction::Propose(Box::new(command)))
     }
 
@@ -168,15 +169,17 @@ fn open(
     let _permit = (job.length >= LARGE_BYTES).then(|| store.large_commands().acquire());
     let (first, cursor) = (job.command.as_ref().ok_or(MALFORMED)?, rows.cursor(view)?);
     let encoded = rows.command(view, Span { start: 0, end: job.length })?.unwrap_or_default();
-    let command = match &first.commit {
-        Some(commit) if commit.hash != xxh3_128(&encoded).to_be_bytes().as_slice() => {
+    let command = match &first.kind {
+        CommandKind::Commit(commit)
+            if commit.hash != xxh3_128(&encoded).to_be_bytes().as_slice() =>
+        {
             Err(OpStatus::OpNotStaged)
         }
-        Some(_) => assembled(first, encoded.clone()).ok_or(OpStatus::OpInvalid),
-        None => Ok(Command::decode(encoded.clone()).map_err(|_| MALFORMED)?),
+        CommandKind::Commit(_) => assembled(first, encoded.clone()).ok_or(OpStatus::OpInvalid),
+        _ => Ok(Command::decode(encoded.clone()).map_err(|_| MALFORMED)?),
     };
     let batch = match command.map(|command| without_growth(command, job.others_growth)) {
-        Ok(command) if command.range.is_some() => {
+        Ok(command) if command.range_op().is_some() => {
             let is_unapplied =
                 matches!(job.phase(), Phase::Checking | Phase::Disturbed | Phase::Holding);
             if is_unapplied && operations.conflicting(&command)?.is_some() {
@@ -195,7 +198,7 @@ fn open(
 /// It is a dry run, so the shard does not remember the request id, and the command can run later.
 fn withdrawal(command: &Command) -> StepPlan {
     let mut command = command.clone();
-    if let Some(op) = &mut command.range {
+    if let Some(op) = command.range_op_mut() {
         (op.dry_run, op.links, op.listed) = (true, None, None);
     }
     let range_end = Some(RangeProgress::default());

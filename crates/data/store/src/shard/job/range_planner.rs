@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
-use ranch_proto::Coordinate;
 use ranch_proto::job::{change_work, step_work};
 use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::Rename;
@@ -16,9 +15,10 @@ use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::step_plan::Action;
 use ranch_proto::schema::{
-    CarriedVersion, Command, Difference, Job, JobCursor, PlannedChanges, PlannedItem, RangeOp,
+    CarriedVersion, Difference, Job, JobCursor, PlannedChanges, PlannedItem, RangeOp,
     RangeProgress, StepPlan, TextEdit,
 };
+use ranch_proto::{Command, Coordinate};
 
 use super::MALFORMED;
 use super::planner::Planned;
@@ -63,7 +63,7 @@ impl RangePlanner {
         job: &Job,
         mut cursor: JobCursor,
     ) -> Result<Self, StateError> {
-        let given = command.range.as_mut().ok_or(MALFORMED)?;
+        let given = command.range_op_mut().ok_or(MALFORMED)?;
         let revision = UsageRow::decode(&job.usage)?.revision;
         let (op, position) = progress::begin(given, cursor.stored.clone(), revision);
         (given.links, given.listed) = (None, None);

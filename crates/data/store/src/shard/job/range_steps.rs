@@ -1,9 +1,10 @@
 //! Applies the changes that the leader has planned for an operation on many scrolls. The log has
 //! only their addresses; each replica reads the texts from its own rows.
 
+use ranch_proto::Command;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::{Command, PlannedChanges, PlannedItem, RangeOp};
+use ranch_proto::schema::{PlannedChanges, PlannedItem, RangeOp};
 use ranch_proto::scope::Scope;
 
 use super::{Applying, JobHandler, MALFORMED};
@@ -27,7 +28,7 @@ const MANY_ITEMS: usize = 16;
 /// Whether the planner reads earlier versions until the last step. A move does so to find out which
 /// shared scrolls were hidden by scrolls that it has already moved.
 pub(super) fn reads_history(command: &Command, usage: &UsageRow) -> bool {
-    match command.range.as_ref().map(|op| op.kind()) {
+    match command.range_op().map(RangeOp::kind) {
         Some(Kind::Restore) => true,
         Some(Kind::Move) => usage.may_have_shared_scrolls(),
         _ => false,
@@ -44,7 +45,7 @@ impl JobHandler<'_> {
         batch: &mut ApplyBatch,
     ) -> Result<bool, StateError> {
         let (command, time) = (step.command, step.time);
-        let op = command.range.as_deref().ok_or(MALFORMED)?;
+        let op = command.range_op().ok_or(MALFORMED)?;
         if planned.items.len() >= MANY_ITEMS {
             batch.expect_many_rows();
         }

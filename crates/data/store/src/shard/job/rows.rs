@@ -15,14 +15,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use ranch_proto::CommandKind;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::job::Phase;
-use ranch_proto::schema::{
-    Command, HeldSpans, Job, JobCursor, JobStep, OpResult, Span, TenantJobs, op,
-};
+use ranch_proto::schema::{HeldSpans, Job, JobCursor, JobStep, OpResult, Span, TenantJobs, op};
 use ranch_proto::spans::Spans;
 use ranch_proto::stage::STAGE_PIECE_BYTES;
+use ranch_proto::{Command, CommandKind};
 
 use super::MALFORMED;
 use crate::db::apply::request_ids::Answer as _;
@@ -89,9 +87,10 @@ impl Jobs {
     }
 
     /// Whether a command must wait for a job of its tenant.
-    pub(in crate::shard) fn holds(&self, command: &Command, kind: CommandKind<'_>) -> bool {
+    pub(in crate::shard) fn holds(&self, command: &Command) -> bool {
         let jobs = self.of(&command.tenant);
-        let reads_no_rows = matches!(kind, CommandKind::SkipRevisions | CommandKind::Stage(_));
+        let reads_no_rows =
+            matches!(command.kind, CommandKind::SkipRevisions | CommandKind::Stage(_));
         let blocks = |spans: Spans| OpenJob::any_blocks(jobs, command, &spans, command.may_disturb);
         (!reads_no_rows && self.have_run.contains(&command.tenant))
             || (!jobs.is_empty() && blocks(Spans::of_command(command)))
@@ -100,8 +99,8 @@ impl Jobs {
     /// Marks the jobs as disturbed that are being checked, and in whose spans a command may write.
     pub(in crate::shard) fn note_write(&mut self, command: &Command, batch: &mut ApplyBatch) {
         let Some(jobs) = self.by_tenant.get_mut(&command.tenant) else { return };
-        let writes =
-            command.commit.is_some() || command.ops.iter().any(|op| op.kind() != op::Kind::Read);
+        let writes = matches!(command.kind, CommandKind::Commit(_))
+            || command.ops().iter().any(|op| op.kind() != op::Kind::Read);
         let mut is_changed = false;
         for job in jobs.iter_mut().filter(|job| writes && job.row.phase() == Phase::Checking) {
             if job.spans.overlaps(&Spans::of_command(command)) {
@@ -129,7 +128,8 @@ impl Jobs {
 
     /// Whether another job than the command's own reads earlier versions of its tenant.
     pub(in crate::shard) fn need_history(&self, command: &Command) -> bool {
-        let own = command.job_step.as_ref().map(|step| step.job);
+        let own =
+            if let CommandKind::JobStep(step) = &command.kind { Some(step.job) } else { None };
         self.of(&command.tenant).iter().any(|job| job.row.keeps_history && Some(job.id()) != own)
     }
 

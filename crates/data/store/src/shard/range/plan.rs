@@ -7,7 +7,6 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use bytes::Bytes;
 use prost::Message as _;
-use ranch_proto::Coordinate;
 use ranch_proto::job::{change_work, step_work};
 use ranch_proto::pattern::Pattern;
 use ranch_proto::range::PREVIEW_SCROLLS_MAX;
@@ -16,11 +15,11 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    Cause, Command, Difference, MergedText, Obstacle, Op, RangeCounts, RangeOp, RangeProgress,
-    VersionInfo,
+    Cause, Difference, MergedText, Obstacle, Op, RangeCounts, RangeOp, RangeProgress, VersionInfo,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX, name_cost, scroll_cost};
+use ranch_proto::{Command, Coordinate};
 
 use super::progress::Step;
 use super::rename::visible_path;
@@ -552,8 +551,8 @@ impl<'a> Planner<'a> {
         let is_checking = self.progress.state() == State::Checking;
         let checked = if is_checking { past.usage.revision } else { self.progress.undo_at };
         // A key's undo of its own changes is one of them, so its next undo would double the scroll.
-        let ancestors = self.command.ancestors.iter().flat_map(|it| &it.key_ids);
-        let is_own = ancestors.chain([&self.command.key_id]).any(|id| key_ids.contains(id));
+        let ancestors = self.command.author.ancestors.iter().flat_map(|it| &it.key_ids);
+        let is_own = ancestors.chain([&self.command.author.key_id]).any(|id| key_ids.contains(id));
         let returns_edits_until = (self.op.returns_edited && !is_own).then_some(checked);
         let authorship = Authorship {
             past,

@@ -1,10 +1,11 @@
 //! How one command advances an operation on many scrolls: its states and its counts.
 
+use ranch_proto::Command;
 use ranch_proto::pattern;
 use ranch_proto::range::{PREVIEW_SCROLLS_MAX, atomic_scrolls_max};
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{Command, RangeCounts, RangeOp, RangeProgress};
+use ranch_proto::schema::{RangeCounts, RangeOp, RangeProgress};
 use ranch_proto::scope::Scope;
 
 use super::plan::{Plan, Refusal};

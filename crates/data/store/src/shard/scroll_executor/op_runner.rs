@@ -1,10 +1,11 @@
 //! Checks each operation of a command against its scroll and the limits, and makes its change.
 
 use bytes::Bytes;
+use ranch_proto::Command;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::media_type::{self, ScrollType};
 use ranch_proto::parts::FILE_BYTES_MAX;
-use ranch_proto::schema::{Command, Op, OpResult, OpStatus, op::Kind};
+use ranch_proto::schema::{Op, OpResult, OpStatus, op::Kind};
 use ranch_proto::sizes::{SCROLL_MAX, WHOLE_MAX, scroll_cost};
 
 use super::scroll_change::TextChange;
@@ -67,7 +68,7 @@ impl<'a> OpRunner<'a> {
         if is_atomic(command) {
             return self.run_atomic(upload);
         }
-        (0..command.ops.len()).map(|at| self.run_op(at, upload)).collect()
+        (0..command.ops().len()).map(|at| self.run_op(at, upload)).collect()
     }
 
     fn run_atomic(
@@ -76,8 +77,8 @@ impl<'a> OpRunner<'a> {
     ) -> Result<Vec<OpResult>, StateError> {
         let (command, used_before) =
             (self.transaction.command(), self.transaction.usage().used_bytes());
-        let mut results = Vec::with_capacity(command.ops.len());
-        for at in 0..command.ops.len() {
+        let mut results = Vec::with_capacity(command.ops().len());
+        for at in 0..command.ops().len() {
             let result = self.run_op(at, upload)?;
             if !is_done(&result) {
                 return Ok(self.abort(at, result));
@@ -98,7 +99,7 @@ impl<'a> OpRunner<'a> {
     fn abort(&mut self, at: usize, result: OpResult) -> Vec<OpResult> {
         self.transaction.roll_back();
         let mut results =
-            vec![refused(OpStatus::OpAborted, 0); self.transaction.command().ops.len()];
+            vec![refused(OpStatus::OpAborted, 0); self.transaction.command().ops().len()];
         results[at] = result;
         results
     }
@@ -110,7 +111,7 @@ impl<'a> OpRunner<'a> {
         upload: &mut Option<UploadedText>,
     ) -> Result<OpResult, StateError> {
         let (command, format) = (self.transaction.command(), self.scrolls().format);
-        let op = &command.ops[at];
+        let op = &command.ops()[at];
         let kind = valid_kind(op, format).filter(|kind| may_restore(command, op, *kind));
         let Some(kind) = kind.filter(|_| op.uploaded.is_none() || self.may_adopt(op)) else {
             return Ok(refused(OpStatus::OpInvalid, 0));
@@ -217,7 +218,7 @@ impl<'a> OpRunner<'a> {
         let is_due = |it: &ScrollMeta| it.expires_ms > 0 && due_in_ms(it.expires_ms, now_ms) == 0;
         // A tenant that is being restored gets its clock last.
         match self.scrolls().meta(located.own).filter(is_due) {
-            Some(scroll) if !self.transaction.command().restoring => {
+            Some(scroll) if !self.transaction.command().policy.restoring => {
                 Ok(done(self.transaction.delete(op, located)?, scroll.length))
             }
             _ => Ok(done(0, 0)),
@@ -274,7 +275,7 @@ impl<'a> OpRunner<'a> {
         let old = self.scrolls().meta(slot);
         let is_checked = self.step.is_some_and(|step| step.is_checked);
         if is_checked
-            || self.transaction.command().quota_bytes.is_none()
+            || self.transaction.command().policy.quota_bytes.is_none()
             || old.is_some_and(|old| new_length <= old.length)
         {
             return true;
@@ -297,12 +298,15 @@ impl<'a> OpRunner<'a> {
     /// Whether an operation may adopt an upload. No other operation can then end the upload between
     /// its check and its use.
     fn may_adopt(&self, op: &Op) -> bool {
-        self.transaction.command().ops.len() == 1 && op.kind() == Kind::Write && self.step.is_none()
+        self.transaction.command().ops().len() == 1
+            && op.kind() == Kind::Write
+            && self.step.is_none()
     }
 
     fn text_bytes(&self, at: usize) -> u64 {
         let claimed = self.trial.and_then(|sizes| sizes.get(at));
-        claimed.map_or(self.transaction.command().ops[at].text.len() as u64, |&bytes| bytes.into())
+        claimed
+            .map_or(self.transaction.command().ops()[at].text.len() as u64, |&bytes| bytes.into())
     }
 
     fn scrolls(&self) -> &BatchScrolls {
@@ -312,7 +316,7 @@ impl<'a> OpRunner<'a> {
 
 /// Whether a command has several operations, of which all or none take effect.
 pub(super) fn is_atomic(command: &Command) -> bool {
-    !command.independent && command.ops.len() > 1
+    !command.is_independent() && command.ops().len() > 1
 }
 
 /// The kind of an operation whose coordinate, phext and text can be stored.
@@ -333,11 +337,12 @@ pub(super) fn valid_kind(op: &Op, format: Format) -> Option<Kind> {
 /// Whether an operation is allowed to set the revision and times of its scroll. True if it sets
 /// none.
 fn may_restore(command: &Command, op: &Op, kind: Kind) -> bool {
-    op.restored.is_none_or(|was| command.restoring && kind == Kind::Write && was.revision > 0)
+    op.restored
+        .is_none_or(|was| command.policy.restoring && kind == Kind::Write && was.revision > 0)
 }
 
 /// Maximum bytes of a scroll after an operation of this command.
 fn scroll_max(command: &Command, is_stored_file: bool) -> u64 {
     let highest = if is_stored_file { FILE_BYTES_MAX } else { SCROLL_MAX };
-    command.scroll_max_bytes.unwrap_or(SCROLL_MAX_DEFAULT).min(highest)
+    command.policy.scroll_max_bytes.unwrap_or(SCROLL_MAX_DEFAULT).min(highest)
 }

@@ -1,15 +1,16 @@
 //! Executes the plan of an operation on many scrolls as ordinary writes and deletions.
 
 use bytes::Bytes;
-use ranch_proto::Coordinate;
+use ranch_proto::command::OpList;
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
-    Attributes, Cause, Command, FolderMove, MergedText, Op, Origin, RangeOp, op, range_op,
+    Attributes, Cause, FolderMove, MergedText, Op, Origin, RangeOp, op, range_op,
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::versions::Feature;
+use ranch_proto::{Command, CommandKind, Coordinate};
 
 use super::is_done;
 use super::op_runner::OpRunner;
@@ -48,7 +49,7 @@ impl<'a> PlanRun<'a> {
         usage: &UsageRow,
         format: Format,
     ) -> Result<Self, StateError> {
-        let range = command.range.as_deref().cloned().unwrap_or_default();
+        let range = command.range_op().cloned().unwrap_or_default();
         let cause = match range.kind() {
             range_op::Kind::Move => Cause::Move,
             range_op::Kind::Copy => Cause::Copy,
@@ -57,9 +58,9 @@ impl<'a> PlanRun<'a> {
         };
         let ops = ops_of_plan(past, plan, &range, cause, usage, format)?;
         // A scroll that exists may be moved and restored even if the limit is lower now.
-        let (quota_bytes, scroll_max_bytes) = (None, Some(FILE_BYTES_MAX));
-        let command =
-            Command { ops, independent: true, quota_bytes, scroll_max_bytes, ..command.clone() };
+        let mut command = command.with_kind(CommandKind::ops(ops, true));
+        command.policy.quota_bytes = None;
+        command.policy.scroll_max_bytes = Some(FILE_BYTES_MAX);
         Ok(Self { past, plan, format, cause, command })
     }
 
@@ -99,7 +100,10 @@ impl<'a> PlanRun<'a> {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         let (items, ops_per_item) = (&self.plan.items, self.ops_per_item());
-        let Command { ops, tenant, .. } = &mut self.command;
+        let Command { tenant, kind: CommandKind::Ops(OpList { ops, .. }), .. } = &mut self.command
+        else {
+            return Ok(());
+        };
         let lengths = items.iter().filter_map(|item| Some(item.change.after?.length));
         let short_bytes = lengths.filter(|length| *length <= INLINE_MAX).sum();
         loader.load.add(short_bytes);
@@ -142,7 +146,7 @@ impl<'a> PlanRun<'a> {
                 runner.run_op(first + 1, &mut None)?;
             }
         }
-        for edit in self.plan.items.len() * self.ops_per_item()..self.command.ops.len() {
+        for edit in self.plan.items.len() * self.ops_per_item()..self.command.ops().len() {
             runner.run_op(edit, &mut None)?;
         }
         runner.commit();
@@ -160,7 +164,7 @@ impl<'a> PlanRun<'a> {
             return Ok(());
         }
         let past = self.past;
-        let deletions = self.command.ops.iter().filter(|op| op.kind() == op::Kind::Delete);
+        let deletions = self.command.ops().iter().filter(|op| op.kind() == op::Kind::Delete);
         let addresses = deletions.map(|op| (op.phext.as_str(), &op.coordinate[..]));
         let Some(ends) = addresses.clone().min().zip(addresses.max()) else { return Ok(()) };
         let [first, last] =

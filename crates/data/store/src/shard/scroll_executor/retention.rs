@@ -1,6 +1,7 @@
 //! Records the changes of a command in the history, and decides what the history may keep.
 
-use ranch_proto::schema::{Command, OpResult, OpStatus, op::Kind};
+use ranch_proto::schema::{OpResult, OpStatus, op::Kind};
+use ranch_proto::{Command, CommandKind};
 
 use super::StepContext;
 use super::histories::TenantHistory;
@@ -49,8 +50,11 @@ impl Retention {
         let (usage, has_account) = (history.usage(), command.undo_account() > 0);
         // On a full disk, the owner may be deleting an agent's flood to make room for its undo.
         let has_charges = usage.contents.undo().bytes > 0;
-        let budget =
-            if command.drop_history && has_charges { budget.without_limit() } else { budget };
+        let budget = if command.policy.drop_history && has_charges {
+            budget.without_limit()
+        } else {
+            budget
+        };
         let keeps_history =
             self.is_history_needed || step.as_ref().is_some_and(|step| step.keeps_history);
         // Versions share contents, so even a version that is too large must stay for later steps.
@@ -90,11 +94,11 @@ impl Retention {
         results: &mut [OpResult],
     ) -> Result<(), StateError> {
         let lost_until = history.usage().history_complete_from();
-        let keeps_nothing = command.history_ms == Some(0);
+        let keeps_nothing = command.policy.history_ms == Some(0);
         if !self.format.protects_deletions() || (lost_until <= before && !keeps_nothing) {
             return Ok(());
         }
-        for (op, result) in command.ops.iter().zip(results) {
+        for (op, result) in command.ops().iter().zip(results) {
             let has_deleted = op.kind() == Kind::Delete
                 && result.status() == OpStatus::OpOk
                 && (result.bytes > 0 || result.is_file());
@@ -113,8 +117,8 @@ impl Retention {
         history: &mut TenantHistory<'_>,
         command: &Command,
     ) -> Result<(), StateError> {
-        let restores =
-            command.totals.is_some() || command.ops.iter().any(|op| op.restored.is_some());
+        let CommandKind::Ops(list) = &command.kind else { return Ok(()) };
+        let restores = list.totals.is_some() || list.ops.iter().any(|op| op.restored.is_some());
         let usage = history.usage();
         let has_protected = usage.contents.protected().count > 0;
         if restores && (has_protected || usage.change_totals().history_start < usage.revision) {
@@ -172,7 +176,7 @@ impl Retention {
         let recorded = usage.revision.saturating_sub(usage.change_totals().feed_start());
         let budget = match &mut usage.sizes {
             Some(sizes) => {
-                let expiry = expiry.keeping(command.history_ms);
+                let expiry = expiry.keeping(command.policy.history_ms);
                 let peak =
                     sizes.record_peak(used.max(used_before), expiry.now_ms, expiry.history_ms);
                 if sizes.is_pinned(expiry.now_ms) {
@@ -190,7 +194,7 @@ impl Retention {
         };
         history.update_usage(|it| *it = UsageRow { changes: Some(usage.change_totals()), ..usage });
         let undo = usage.contents.undo();
-        let growth = command.quota_bytes.map_or(0, |_| undo.growth_bytes.min(used));
+        let growth = command.policy.quota_bytes.map_or(0, |_| undo.growth_bytes.min(used));
         let budget = budget.enlarged_by(undo.bytes + growth);
         let budget = budget.keeping_prefixes(self.format.keeps_prefixes());
         let order =

@@ -1,8 +1,9 @@
 //! A change of one scroll: where its new text goes, and what the history keeps of the old one.
 
 use bytes::Bytes;
+use ranch_proto::Command;
 use ranch_proto::parts::part_bytes_min;
-use ranch_proto::schema::{Cause, Command, Op, op::Kind};
+use ranch_proto::schema::{Cause, Op, op::Kind};
 use ranch_proto::sizes::SCROLL_COST;
 
 use crate::compat::{budgets, tails};
@@ -82,6 +83,7 @@ impl ScrollChange {
     pub(super) fn record(
         &self,
         command: &Command,
+        mark: u64,
         op: &Op,
         scrolls: &mut BatchScrolls,
         usage: &mut UsageRow,
@@ -137,7 +139,7 @@ impl ScrollChange {
             discarded: None,
             deletion: None,
             protected: None,
-            details: Details::encode(command, op, after.attributes, expires_ms),
+            details: Details::encode(&command.author, mark, op, after.attributes, expires_ms),
         };
         budgets::adapt_change(scrolls.format, &mut change);
         if op.restored.is_some() {
@@ -168,7 +170,7 @@ impl ScrollChange {
             let is_asked = matches!(op.cause(), Cause::Unspecified | Cause::Restore);
             change.protected = before.filter(|_| is_asked).map(|before| Deletion {
                 age_ms: after.modified_ms.saturating_sub(before.created_ms),
-                operation: command.range.as_ref().map_or(0, |range| range.mark),
+                operation: mark,
                 is_plain: op.cause() == Cause::Unspecified,
             });
         }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ranch_proto::Command;
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::{Cause, Command, Op, op::Kind};
+use ranch_proto::schema::{Cause, Op, op::Kind};
 use ranch_proto::sizes::{CHUNK_BYTES, INLINE_MAX};
 
 use super::entry_load::{ENTRY_LOAD_BYTES_MAX, EntryLoad};
@@ -136,18 +137,18 @@ impl ScrollLoader {
         }
         let tenant = command.tenant.as_str();
         if self.load.is_full() {
-            return match &command.ops[..] {
+            return match command.ops() {
                 [op] => self.is_small_write(tenant, usage, op),
                 ops => Ok(ops.is_empty()),
             };
         }
         let mut inline_bytes = 0;
-        for (at, op) in command.ops.iter().enumerate() {
+        for (at, op) in command.ops().iter().enumerate() {
             if at.is_multiple_of(PRELOADED_MAX) {
                 // The targets and the sources of a move alternate, and are far from each other.
                 let series = if op.cause() == Cause::Move { 2 } else { 1 };
                 for first in at..at + series {
-                    let ops = command.ops[first..].iter().take(PRELOADED_MAX).step_by(series);
+                    let ops = command.ops()[first..].iter().take(PRELOADED_MAX).step_by(series);
                     self.preload(tenant, usage, ops, true)?;
                 }
             }
@@ -188,7 +189,7 @@ impl ScrollLoader {
         command: &Command,
         usage: &UsageRow,
     ) -> Result<(), StateError> {
-        for ops in command.ops.chunks(PRELOADED_MAX) {
+        for ops in command.ops().chunks(PRELOADED_MAX) {
             let with_text = ops.iter().any(|op| !matches!(op.kind(), Kind::Write | Kind::Delete));
             self.preload(&command.tenant, usage, ops.iter(), with_text)?;
         }

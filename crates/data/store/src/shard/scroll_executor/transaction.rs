@@ -5,7 +5,8 @@
 //! batches end, and [`Transaction::roll_back`] must be able to revert them; see [`crate::history`].
 
 use bytes::Bytes;
-use ranch_proto::schema::{Command, Op, Restored};
+use ranch_proto::Command;
+use ranch_proto::schema::{Op, Restored};
 use ranch_proto::sizes::scroll_cost;
 
 use super::generation_of;
@@ -25,6 +26,8 @@ use crate::value::FileAttributes;
 /// Reads and changes the scrolls of a command's tenant. It must end with a commit or a rollback.
 pub(super) struct Transaction<'a> {
     command: &'a Command,
+    /// The mark of the bulk operation that makes the changes; 0 if there is none.
+    mark: u64,
     stamp_ms: u64,
     loader: &'a mut ScrollLoader,
     tenants: &'a mut TenantTotals,
@@ -58,8 +61,25 @@ impl<'a> Transaction<'a> {
     ) -> Result<Self, StateError> {
         let tenant = tenants.slot(&command.tenant)?;
         let usage = tenants.get(tenant);
-        let undo = is_revertible.then(|| Vec::with_capacity(command.ops.len()));
-        Ok(Self { command, stamp_ms, loader, tenants, clocks, history, rows, tenant, usage, undo })
+        let undo = is_revertible.then(|| Vec::with_capacity(command.ops().len()));
+        Ok(Self {
+            command,
+            mark: 0,
+            stamp_ms,
+            loader,
+            tenants,
+            clocks,
+            history,
+            rows,
+            tenant,
+            usage,
+            undo,
+        })
+    }
+
+    /// Records the changes as part of the bulk operation with this mark.
+    pub(super) fn within_operation(self, mark: u64) -> Self {
+        Self { mark, ..self }
     }
 
     /// Stores the tenant's totals. The history holds the changes until they are recorded.
@@ -245,7 +265,7 @@ impl<'a> Transaction<'a> {
                 sizes.name_bytes - counted(before) + counted(exists.then_some(after));
         }
         if scrolls.format.records_changes() {
-            self.history.push(change.record(command, op, scrolls, usage, names)?);
+            self.history.push(change.record(command, self.mark, op, scrolls, usage, names)?);
         }
         usage.storage_bytes = usage.storage_bytes - old_cost + new_cost;
         usage.scrolls = recount(usage.scrolls, existed, exists);

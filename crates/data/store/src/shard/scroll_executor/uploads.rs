@@ -1,8 +1,7 @@
 //! Runs the commands of uploads, lets writes adopt them, and evicts idle ones.
 
-use ranch_proto::schema::{
-    AddParts, Command, CommandResult, Op, OpResult, OpStatus, UploadedContents,
-};
+use ranch_proto::Command;
+use ranch_proto::schema::{AddParts, CommandResult, Op, OpResult, OpStatus, UploadedContents};
 use ranch_proto::sizes::INLINE_MAX;
 
 use super::histories::TenantHistory;
@@ -75,7 +74,7 @@ impl Uploads {
 
     fn room(&self, history: &TenantHistory<'_>, command: &Command, now_ms: u64) -> Room {
         Room {
-            quota_bytes: command.quota_bytes,
+            quota_bytes: command.policy.quota_bytes,
             used_bytes: history.usage().used_bytes(),
             now_ms,
             evicts: self.evicts,

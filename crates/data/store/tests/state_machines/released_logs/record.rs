@@ -2,9 +2,10 @@
 
 use std::process;
 
-use prost::Message as _;
+use prost::Message;
+use ranch_proto::Command;
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::{Attempt, AttemptOrder, Command, KeyAncestors, Op, OpStatus, op};
+use ranch_proto::schema::{Attempt, AttemptOrder, KeyAncestors, Op, OpStatus, op};
 
 use super::{FOLDER, Log, Section, answer_hash, leader_after, sections};
 use crate::parts_support::{Leader, MIB, adding, cut};
@@ -71,7 +72,7 @@ fn share_the_budget(leader: &mut Leader) {
 fn undo_an_author(leader: &mut Leader) {
     let at = leader.change(write("team/plan", "sow"));
     for (key_id, path) in [("k-a", "team/plan"), ("k-a", "team/both"), ("k-b", "team/both")] {
-        leader.propose(&Command { key_id: key_id.into(), ..command(vec![write(path, key_id)]) });
+        leader.propose(&command(vec![write(path, key_id)]).by_key(key_id));
     }
     leader.finish(&range(Kind::Restore, "team/", |op| {
         (op.at, op.authors) = (at, vec!["k-a".into()]);
@@ -94,7 +95,7 @@ fn undo_across_a_move(leader: &mut Leader) {
     leader.quota_bytes = None;
     let at = leader.change(write("field/east/plan", "sow"));
     let edit = command(vec![write("field/east/plan", "burn")]);
-    leader.propose(&Command { key_id: "k-a".into(), ..edit });
+    leader.propose(&edit.by_key("k-a"));
     leader.finish(&transfer(Kind::Move, "field/east/", "field/west/"));
     leader.finish(&range(Kind::Restore, "field/", |op| {
         (op.at, op.authors, op.follows_moves) = (at, vec!["k-a".into()], true);
@@ -127,9 +128,8 @@ fn protect_a_deletion(leader: &mut Leader) {
 
 /// A command of the key `k-child`, whose parent is `k-parent`.
 fn by_child(op: Op) -> Command {
-    let ancestors =
-        Some(Box::new(KeyAncestors { key_ids: vec!["k-parent".into()], undo_account: 0 }));
-    Command { key_id: "k-child".into(), ancestors, ..command(vec![op]) }
+    let ancestors = KeyAncestors { key_ids: vec!["k-parent".into()], undo_account: 0 };
+    command(vec![op]).by_key("k-child").with_ancestors(ancestors)
 }
 
 fn undo_parent(leader: &mut Leader, folder: &str, at: u64) {
@@ -162,10 +162,7 @@ fn refuse_an_attempt(leader: &mut Leader) {
     let claim = keyed(150 + leader.version as u8, 1, vec![at_revision(0, write("ladder", "mine"))]);
     let attempt = |number| {
         let own = Some(Attempt { number, ..Attempt::default() });
-        Command {
-            order: Some(Box::new(AttemptOrder { own, follows: None })),
-            ..with_new_id(&claim)
-        }
+        with_new_id(&claim).with_order(AttemptOrder { own, follows: None })
     };
     leader.change(write("ladder", "taken"));
     assert_eq!(leader.propose(&attempt(2)).results[0].status(), OpStatus::OpPreconditionFailed);
@@ -185,6 +182,7 @@ fn record_the_next_release() {
         let entries = std::mem::take(&mut leader.log);
         let answer_hash = answer_hash(&follower.apply(&entries));
         let row_hash = follower.rows().hash;
+        let entries = entries.iter().map(Message::encode_to_vec).collect();
         log.sections.push(Section { name: name.into(), entries, row_hash, answer_hash });
     }
     let path = format!("{FOLDER}/next.pb");
