@@ -39,15 +39,6 @@ const VERBS: [(CallMethod, &str); METHODS] = [
 ];
 
 impl CallMethod {
-    /// The method of an endpoint's verb; `Unspecified` for an unknown verb. A renewal counts as a
-    /// write.
-    #[must_use]
-    pub fn from_verb(verb: &str) -> Self {
-        let verb = if verb == "touch" { "write" } else { verb };
-        let found = VERBS.iter().find(|(_, known)| *known == verb);
-        found.map_or(Self::Unspecified, |(method, _)| *method)
-    }
-
     /// The verb in the endpoint's path; `other` for `Unspecified`.
     #[must_use]
     pub fn verb(self) -> &'static str {
@@ -89,11 +80,9 @@ mod tests {
             assert_eq!(method.index(), index, "{verb}");
             assert_eq!(CallMethod::from_number(number), method);
             assert_eq!(method.verb(), verb);
-            assert_eq!(CallMethod::from_verb(verb), method);
         }
         let next = i32::try_from(METHODS).unwrap();
         assert!(CallMethod::try_from(next).is_err(), "a method without a verb");
         assert_eq!(CallMethod::from_number(999), CallMethod::Unspecified);
-        assert_eq!(CallMethod::from_verb("selects"), CallMethod::Unspecified);
     }
 }

@@ -243,6 +243,23 @@ fn past_keys_block_no_new_one_and_never_return() {
 }
 
 #[test]
+fn version_8_revokes_expired_keys_early_and_forgets_no_revoked_key() {
+    let directory = &mut family().directory();
+    directory.cluster.as_mut().unwrap().version = Feature::ChildKeys.since();
+    let brief = KeyRecord { expires_ms: Some(3_000), ..child(30, OTHER) };
+    assert_eq!(run_at(directory, Action::AddChildKey(brief), 2_000), "");
+    assert_eq!(run_at(directory, create(31, OTHER), 3_000), "");
+    assert!(directory.keys_of("will").all(|key| key.key_id != "30"));
+    let refusal = (100..2_000).find_map(|number| {
+        let now_ms = u64::from(number / 50) * WINDOW_MS;
+        let reason = run_at(directory, create(number, 10), now_ms);
+        run_at(directory, revoke(number, 10), now_ms);
+        (!reason.is_empty()).then_some(reason)
+    });
+    assert!(refusal.unwrap().contains("including revoked ones"));
+}
+
+#[test]
 fn a_successor_must_allow_all_that_the_descendants_may_do() {
     let mut meta = family();
     let replace = |successor: u16| {

@@ -10,7 +10,6 @@ use ranch_placement::ShardRing;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::child_key::revoke_forgotten;
 use ranch_proto::directory::Directory;
-use ranch_proto::ids::GroupId;
 use ranch_proto::schema::meta_refusal::{Code, TenantKey};
 use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RemoveKey, RestoreTenant,
@@ -19,7 +18,7 @@ use ranch_proto::schema::{
 use ranch_proto::versions::Feature;
 
 use super::keys::{check_key, remove_key};
-use super::tenants::{check_tenant, choose_shard, find_usable};
+use super::tenants::{check_tenant, find_usable, placed};
 use super::{Plan, Refusal, child_keys, put};
 
 /// Length of the digest that identifies a backup.
@@ -69,24 +68,9 @@ pub(super) fn begin(
         keys => keys?,
     };
     keys.extend(withdrawals(directory, &tenant.id, &request.withdrawn_keys, stamp_ms));
-    let GroupId(shard) = choose_shard(directory, ring, &tenant.id, &request.dead_shards);
     let restored = Some(RestoredFrom { complete: false, ..from });
-    let tenant = TenantRecord {
-        shard,
-        generation: directory.epoch + 1,
-        purging: false,
-        from_file: false,
-        arrived: 0,
-        placed_by: 0,
-        moved_ms: 0,
-        unclaimed: false,
-        loss: None,
-        in_place: None,
-        enabled: false,
-        restored,
-        ..tenant
-    };
-    let answer = put(Entity::Tenant(tenant));
+    let tenant = TenantRecord { from_file: false, enabled: false, restored, ..tenant };
+    let answer = put(Entity::Tenant(placed(directory, ring, tenant, &request.dead_shards)));
     let mut records = vec![answer.clone()];
     records.extend(salted.filter(|_| !keys.is_empty()).map(|known| put(Entity::Cluster(known))));
     records.extend(keys);

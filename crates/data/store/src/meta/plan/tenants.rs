@@ -30,15 +30,24 @@ pub(super) fn add(
     if directory.tenants.contains_key(&tenant.id) {
         return Err(Refusal::exists(Code::TenantExists(tenant.id)));
     }
-    let GroupId(shard) = choose_shard(directory, ring, &tenant.id, &request.dead_shards);
-    // Every change has its own epoch, so no two tenants have the same generation.
-    let generation = directory.epoch + 1;
-    let tenant = TenantRecord {
-        shard,
-        created_ms: stamp_ms,
-        generation,
+    let tenant = TenantRecord { created_ms: stamp_ms, restored: None, ..tenant };
+    let tenant = placed(directory, ring, tenant, &request.dead_shards);
+    let keys = new_keys(directory, &tenant.id, request.keys, stamp_ms)?;
+    Ok(with_keys(tenant, keys))
+}
+
+/// A tenant that is new to this cluster, with its shard and generation.
+pub(super) fn placed(
+    directory: &Directory,
+    ring: &ShardRing,
+    tenant: TenantRecord,
+    dead_shards: &[u32],
+) -> TenantRecord {
+    TenantRecord {
+        shard: choose_shard(directory, ring, &tenant.id, dead_shards).0,
+        // Every change has its own epoch, so no two tenants have the same generation.
+        generation: directory.epoch + 1,
         purging: false,
-        restored: None,
         arrived: 0,
         placed_by: 0,
         moved_ms: 0,
@@ -46,13 +55,11 @@ pub(super) fn add(
         loss: None,
         in_place: None,
         ..tenant
-    };
-    let keys = new_keys(directory, &tenant.id, request.keys, stamp_ms)?;
-    Ok(with_keys(tenant, keys))
+    }
 }
 
 /// The shard that the ring assigns to a new tenant, or the next one on the ring that is not dead.
-pub(super) fn choose_shard(
+fn choose_shard(
     directory: &Directory,
     ring: &ShardRing,
     tenant: &str,
