@@ -88,7 +88,7 @@ fn blob_bytes(store: &Arc<StateStore>) -> f64 {
     metric(store, "ranch_rocksdb_blob_bytes")
 }
 
-fn stored_bytes(store: &Arc<StateStore>) -> f64 {
+pub fn stored_bytes(store: &Arc<StateStore>) -> f64 {
     blob_bytes(store) + metric(store, "ranch_rocksdb_sst_bytes")
 }
 
@@ -179,15 +179,59 @@ fn space_of_deleted_scrolls_is_reclaimed_without_further_writes_even_after_a_res
         for n in 0..TEXTS {
             replace(&mut replica, delete(&at(n)));
         }
-        assert!(metric(replica.store(), "ranch_state_deleted_bytes") > 4.0 * FILE_BYTES as f64);
+        assert!(deleted_bytes(&replica) > 4.0 * FILE_BYTES as f64);
         if restarts {
             replica.store().flush().unwrap();
             replica.crash();
         }
         reclaim(replica.store(), DiskSpace::default(), false);
         assert!(stored_bytes(replica.store()) < FILE_BYTES as f64);
-        assert!(metric(replica.store(), "ranch_state_deleted_bytes") < FILE_BYTES as f64);
+        assert!(deleted_bytes(&replica) < FILE_BYTES as f64);
     }
+}
+
+fn deleted_bytes(replica: &Replica) -> f64 {
+    metric(replica.store(), "ranch_state_deleted_bytes")
+}
+
+#[test]
+fn a_busy_database_compacts_deleted_scrolls_only_when_the_writes_pause() {
+    let mut replica = quiet_replica();
+    write_all(&mut replica, 0..TEXTS, 0);
+    for n in 0..TEXTS {
+        replace(&mut replica, delete(&at(n)));
+    }
+    let before = deleted_bytes(&replica);
+    for n in 0..8 {
+        replica.op(write(&at(TEXTS + n), &noise(n, 2 << 20)));
+        replica.store().reclaim(DiskSpace::default(), false).unwrap();
+        assert!(deleted_bytes(&replica) >= before, "tick {n}");
+    }
+    reclaim(replica.store(), DiskSpace::default(), false);
+    assert!(deleted_bytes(&replica) < FILE_BYTES as f64);
+}
+
+#[test]
+fn an_old_deletion_starts_no_compaction_amid_new_ones_and_these_cannot_postpone_it_forever() {
+    let mut replica = quiet_replica();
+    for n in 0..TEXTS {
+        replica.op(write(&at(n), &noise(n, 4_000)));
+    }
+    replace(&mut replica, delete(&at(0)));
+    for _ in 0..5 {
+        reclaim(replica.store(), DiskSpace::default(), false);
+    }
+    for n in 1..100 {
+        replace(&mut replica, delete(&at(n)));
+    }
+    // One further deletion in each tick, until the compaction.
+    let ticks = (100..TEXTS).position(|n| {
+        replace(&mut replica, delete(&at(n)));
+        let before = deleted_bytes(&replica);
+        replica.store().reclaim(DiskSpace::default(), false).unwrap();
+        deleted_bytes(&replica) < before
+    });
+    assert_eq!(ticks, Some(59));
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //! Only a compaction frees it, and only writes start compactions. So each batch reports where it
 //! has deleted rows, and the [collector](super::reclaim) compacts these ranges once enough bytes
 //! are waiting and the deletions pause. The sizes of rows are estimated.
+//!
+//! Every flushed table overlaps such a range, so its compaction also merges all recent writes. A
+//! busy database therefore waits longer: it will soon compact those tables anyway.
 
 use std::collections::BTreeMap;
 
@@ -38,13 +41,12 @@ const TYPICAL_BYTES: [(Kind, u64); 9] = [
 type GroupAndKind = (u32, u8);
 
 /// Rows of one kind in one group.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Span {
     first: Vec<u8>,
     last: Vec<u8>,
     bytes: u64,
-    /// Ticks since the first and since the last deletion.
-    ticks: u32,
+    /// Ticks since the last deletion.
     quiet_ticks: u32,
 }
 
@@ -72,7 +74,6 @@ impl DeletedRows {
             first: first.to_vec(),
             last: last.to_vec(),
             bytes: 0,
-            ticks: 0,
             quiet_ticks: 0,
         });
         if first < &span.first[..] {
@@ -84,25 +85,13 @@ impl DeletedRows {
         (span.bytes, span.quiet_ticks) = (span.bytes + bytes, 0);
     }
 
-    /// Counts a tick. Returns the spans with `bytes_min` that have waited long enough.
-    fn due(&mut self, urgency: Urgency, bytes_min: u64) -> Vec<(GroupAndKind, Bounds, u64)> {
-        // Ticks without deletions, and ticks after which the deletions need not pause.
-        let (quiet_min, ticks_max) = match urgency {
-            Urgency::Busy => (5, 300),
-            Urgency::Idle => (5, 60),
-            Urgency::Scarce => (3, 10),
-            Urgency::Full => (2, 5),
-        };
-        let mut due = Vec::new();
-        for (kind, span) in &mut self.0 {
-            span.ticks = span.ticks.saturating_add(1);
+    /// Counts a tick, and returns the spans that have `bytes_min`.
+    fn tick(&mut self, bytes_min: u64) -> Vec<(GroupAndKind, Span)> {
+        for span in self.0.values_mut() {
             span.quiet_ticks = span.quiet_ticks.saturating_add(1);
-            let has_waited = span.quiet_ticks >= quiet_min || span.ticks >= ticks_max;
-            if has_waited && span.bytes >= bytes_min {
-                due.push((*kind, (span.first.clone(), span.last.clone()), span.bytes));
-            }
         }
-        due
+        let large = self.0.iter().filter(|(_, span)| span.bytes >= bytes_min);
+        large.map(|(kind, span)| (*kind, span.clone())).collect()
     }
 }
 
@@ -122,6 +111,34 @@ pub(crate) struct Backlog {
     /// No snapshot of the database from this sequence number on shows the rows.
     sequence: u64,
     ticks: u64,
+    /// Ticks for which a compaction has been worth its cost.
+    waited_ticks: u32,
+}
+
+impl Backlog {
+    /// Takes those of the `spans` that have waited long enough, if together they free `bytes_min`.
+    fn take_due(
+        &mut self,
+        mut spans: Vec<(GroupAndKind, Span)>,
+        urgency: Urgency,
+        bytes_min: u64,
+    ) -> Vec<Bounds> {
+        let are_enough = |spans: &[(GroupAndKind, Span)]| {
+            spans.iter().map(|(_, span)| span.bytes).sum::<u64>() >= bytes_min
+        };
+        // A few old deletions must not start the compaction in the middle of many new ones.
+        self.waited_ticks = if are_enough(&spans) { self.waited_ticks + 1 } else { 0 };
+        if self.waited_ticks >= urgency.wait_ticks_max() {
+            self.waited_ticks = 0;
+        } else {
+            spans.retain(|(_, span)| span.quiet_ticks >= urgency.quiet_ticks_min());
+        }
+        if !are_enough(&spans) {
+            return Vec::new();
+        }
+        let taken = spans.iter().filter_map(|(kind, _)| self.rows.0.remove(kind));
+        taken.map(|span| (span.first, span.last)).collect()
+    }
 }
 
 impl StateStore {
@@ -164,18 +181,18 @@ impl StateStore {
     ) -> (Vec<Bounds>, u64) {
         let mut backlog = self.deleted.lock();
         backlog.ticks += 1;
-        let (tick, mut due) = (backlog.ticks, backlog.rows.due(urgency, bytes_min / RANGE_DIVISOR));
+        let (tick, mut spans) = (backlog.ticks, backlog.rows.tick(bytes_min / RANGE_DIVISOR));
         // Batches must not wait while the tables are read.
         drop(backlog);
         if tick == RECOVERY_TICK {
             self.record_deleted(self.stored_deletions());
         }
-        due.retain(|(_, range, bytes)| self.table_bytes(range) <= bytes * urgency.cost_max());
-        let (mut backlog, mut ranges) = (self.deleted.lock(), Vec::new());
-        if due.iter().map(|(.., bytes)| bytes).sum::<u64>() >= bytes_min {
-            let spans = due.iter().filter_map(|(kind, ..)| backlog.rows.0.remove(kind));
-            ranges.extend(spans.map(|span| (span.first, span.last)));
-        }
+        spans.retain(|(_, span)| {
+            let cost = self.table_bytes(&(span.first.clone(), span.last.clone()));
+            cost <= span.bytes * urgency.cost_max()
+        });
+        let mut backlog = self.deleted.lock();
+        let mut ranges = backlog.take_due(spans, urgency, bytes_min);
         let RemovedRanges { ranges: removed, bytes } = &backlog.removed;
         if urgency >= Urgency::Scarce || *bytes >= bytes_min || removed.len() >= RANGES_MAX {
             ranges.extend(std::mem::take(&mut backlog.removed).ranges);

@@ -1,4 +1,4 @@
-//! Decides which blob files are worth rewriting. No I/O.
+//! Decides which blob files are worth rewriting, and how long deleted rows wait. No I/O.
 
 use crate::db::disk::blob_files::BlobFile;
 
@@ -32,6 +32,26 @@ impl Urgency {
             Self::Busy => 4,
             Self::Idle | Self::Scarce => 10,
             Self::Full => 100,
+        }
+    }
+
+    /// Ticks without deletions after which deleted rows are compacted.
+    pub(crate) fn quiet_ticks_min(self) -> u32 {
+        match self {
+            Self::Busy => self.wait_ticks_max(),
+            Self::Idle => 5,
+            Self::Scarce => 3,
+            Self::Full => 2,
+        }
+    }
+
+    /// Ticks after which enough deleted rows are compacted even if the deletions do not pause.
+    pub(crate) fn wait_ticks_max(self) -> u32 {
+        match self {
+            Self::Busy => 300,
+            Self::Idle => 60,
+            Self::Scarce => 10,
+            Self::Full => 5,
         }
     }
 
