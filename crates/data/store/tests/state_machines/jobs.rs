@@ -8,8 +8,10 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{JobState, Op, OpStatus, ReadRequest, ShardEntry};
 use ranch_proto::{Command, CommandKind};
 use ranch_store::{ShardExport, is_postponed};
+use rocksdb::perf::PerfMetric;
 
-use crate::parts_support::{Leader, MIB};
+use crate::garbage::stored_bytes;
+use crate::parts_support::{Leader, MIB, noise};
 use crate::ranges::{remove, restore, transfer};
 use crate::support::*;
 
@@ -95,6 +97,32 @@ fn the_memory_of_a_move_does_not_grow_with_its_paths_and_texts() {
     assert_eq!((progress.state(), progress.done.unwrap().created), (State::Done, NOTES));
     let held = leader.replica.machine().batch_bytes_max();
     assert!(held < 3 * MIB, "{held} bytes");
+}
+
+/// The keys that the database compares and the bytes that it writes for an operation on the folder
+/// `a/`, for each note of 2,000 bytes.
+fn cost_per_note(operation: &Command, notes: u64) -> (u64, f64) {
+    let mut leader = Leader::new();
+    leader.run(&command((0..notes).map(|n| write(&format!("a/n{n}"), &noise(n, 2_000))).collect()));
+    let flushed_bytes = |leader: &Leader| {
+        leader.replica.store().flush().unwrap();
+        stored_bytes(leader.replica.store())
+    };
+    let before = flushed_bytes(&leader);
+    let work = count_work();
+    assert_eq!(leader.finish(operation), State::Done);
+    let comparisons = work.metric(PerfMetric::UserKeyComparisonCount);
+    (comparisons / notes, (flushed_bytes(&leader) - before) / notes as f64)
+}
+
+#[test]
+fn moving_or_deleting_a_folder_takes_the_same_work_for_each_note_at_any_size() {
+    // A move writes each text to its target and to the history, a deletion only to the history.
+    for (operation, copies) in [(transfer(Kind::Move, "a/", "b/"), 2.0), (remove("a/"), 1.0)] {
+        let [small, large] = [400, 4_000].map(|notes| cost_per_note(&operation, notes));
+        assert!(large.0 < small.0 * 3 / 2, "compares {small:?} and {large:?}");
+        assert!(small.1.max(large.1) < copies * 2_400.0, "writes {small:?} and {large:?}");
+    }
 }
 
 #[test]
