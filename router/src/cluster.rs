@@ -386,7 +386,7 @@ fn lag_of(leader: &GroupStatus, adding: u64) -> Option<u64> {
 
 mod backlog;
 pub mod backup;
-mod catch_up;
+pub(crate) mod catch_up;
 mod clocks;
 pub mod handover;
 mod healing;

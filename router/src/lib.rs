@@ -41,7 +41,7 @@ mod server;
 mod truncate;
 
 pub use cluster::thefts::readmission_message;
-pub use forwarding::{error, forward};
+pub use forwarding::error;
 pub use http::https::{Https, HttpsFiles};
 // Public for tests with the state machine.
 #[doc(hidden)]

@@ -29,8 +29,7 @@ use self::webhook::WebhookError;
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{backup, node_subject};
 use crate::forwarding::app::App;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
 use crate::http::date;
 use crate::truncate::truncate;
 

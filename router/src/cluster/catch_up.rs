@@ -67,6 +67,6 @@ fn progress(member: &schema::CatchUp) -> String {
     }
 }
 
-fn mib(bytes: u64) -> String {
+pub fn mib(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
 }

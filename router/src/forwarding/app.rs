@@ -19,10 +19,7 @@ use crate::forwarding::accounting::pending_calls::PendingCalls;
 use crate::forwarding::auth::confirmations::Confirmations;
 use crate::forwarding::auth::tokens::Issuer;
 use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::{Forward, ForwardError};
-use crate::forwarding::metadata::wait_for_directory::{
-    DIRECTORY_TIMEOUT, catch_up, wait_for_directory,
-};
+use crate::forwarding::forward::{DIRECTORY_TIMEOUT, Forward, ForwardError};
 use crate::forwarding::request::context::RequestContext;
 use crate::http::cors::{Cors, OriginError};
 use crate::http::date;
@@ -130,7 +127,7 @@ impl App {
 
     /// Waits until the directory has every change that was acknowledged before this call.
     pub async fn catch_up(&self) -> Result<(), ForwardError> {
-        catch_up(&*self.shards, &self.forward).await
+        self.forward.catch_up().await
     }
 
     /// Whether the directory catches up promptly, as an administrator's request needs. On a slow
@@ -171,7 +168,7 @@ impl App {
         timeout: Duration,
         condition: impl Fn(&Directory) -> bool,
     ) -> bool {
-        wait_for_directory(&*self.shards, timeout, condition).await
+        self.forward.wait_for_directory(timeout, condition).await
     }
 
     pub fn leaders(&self) -> &LeaderTable {

@@ -12,6 +12,7 @@
 
 mod applied;
 mod attempts;
+mod directory;
 mod error;
 mod export;
 mod nearby;
@@ -26,6 +27,7 @@ mod staged;
 mod stale_reads;
 mod uploads;
 
+pub use directory::DIRECTORY_TIMEOUT;
 pub use error::ForwardError;
 pub use nearby::ReadSeries;
 pub use scope::{AGENT, Permissions, RequestKey};
@@ -47,8 +49,8 @@ use ranch_proto::limit::Limit;
 use ranch_proto::schema::{
     CommandResult, ListUsages, MetaCommand, MetaResult, PendingCalls, RangeProgress, ReadReply,
     ReadRequest, RecordCall, RecoveryPlan, RecoveryRequest, Reply, Request, TenantCalls,
-    TenantRecord, TransferLeadership, TransferLeadershipReply, VerifyResult, VerifyRows,
-    read_request, reply, request,
+    TenantRecord, TenantUsage, TransferLeadership, TransferLeadershipReply, Usage, VerifyResult,
+    VerifyRows, read_reply, read_request, reply, request,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::{Command, GroupId, NodeId, ShardError, Shards};
@@ -218,6 +220,20 @@ impl<S: Shards> Forward<S> {
             return Box::pin(self.read_in_scope(location, read, send)).await;
         }
         pin!(self.send_read(location, read, kind)).await
+    }
+
+    /// Reads a tenant's storage and calls from the leader of its shard.
+    pub async fn usage(
+        &self,
+        location: TenantLocation,
+        tenant: &str,
+    ) -> Result<Usage, ForwardError> {
+        let kind = Some(read_request::Kind::Usage(TenantUsage {}));
+        let read = ReadRequest { tenant: tenant.to_owned(), kind, ..ReadRequest::default() };
+        match self.read(location, read).await?.kind {
+            Some(read_reply::Kind::Usage(usage)) => Ok(usage),
+            _ => Err(invalid_reply(location.shard)),
+        }
     }
 
     async fn send_read(

@@ -15,7 +15,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use ranch_api::ranges::LinkReport;
 use ranch_markdown::links::{Impact, Move, keys};
-use ranch_proto::Coordinate;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
@@ -28,8 +27,8 @@ use self::plan::{Entry, NOTE_BYTES_MAX, Plan};
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
 use crate::forwarding::auth::Caller;
 use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::call::Call;
+use crate::notes::pages::decode;
 use crate::notes::source::Source;
 
 /// Time after which a move with links reports its progress. Clients wait 30 s for a response.
@@ -336,10 +335,6 @@ fn grows_beyond(edit: &TextEdit, limit: u64) -> bool {
     let removed: u64 = edit.splices.iter().map(|splice| u64::from(splice.length)).sum();
     let added: u64 = edit.splices.iter().map(|splice| splice.text.len() as u64).sum();
     added > removed && u64::from(edit.length) + added - removed > limit
-}
-
-fn decode(key: &[u8]) -> Result<Coordinate, ForwardError> {
-    Coordinate::from_key(key).map_err(|_| ForwardError::InvalidReply)
 }
 
 /// Edits that are always outdated. The shard answers them with the result of an earlier request

@@ -226,7 +226,12 @@ fn rendered(
 
 /// Decodes the coordinate of a scroll.
 pub fn coordinate(scroll: &Scroll) -> Result<Coordinate, ForwardError> {
-    Coordinate::from_key(&scroll.coordinate).map_err(|error| {
+    decode(&scroll.coordinate)
+}
+
+/// Decodes a coordinate in a shard's reply.
+pub fn decode(key: &[u8]) -> Result<Coordinate, ForwardError> {
+    Coordinate::from_key(key).map_err(|error| {
         tracing::error!(%error, "a shard returned a malformed coordinate");
         ForwardError::InvalidReply
     })

@@ -8,7 +8,6 @@
 
 use bytes::Bytes;
 use ranch_api::ranges::Effect;
-use ranch_proto::Coordinate;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{Difference, ListChanges, ResolveMoment, read_reply, read_request};
 
@@ -21,7 +20,7 @@ use crate::forwarding::request::params::Query;
 use crate::http::date;
 use crate::notes::scrolls;
 use crate::notes::source::Source;
-use crate::notes::{history, watcher};
+use crate::notes::{history, pages, watcher};
 
 /// Maximum lead of a client's clock over the router's, in milliseconds.
 const CLOCK_LEAD_MS_MAX: u64 = 300_000;
@@ -113,8 +112,7 @@ pub fn effect(scroll: &Difference) -> Effect {
 
 /// Prints an encoded coordinate from a shard.
 pub fn printed(coordinate: &Bytes) -> Result<String, ForwardError> {
-    let coordinate = Coordinate::from_key(coordinate).map_err(|_| ForwardError::InvalidReply)?;
-    Ok(coordinate.to_string())
+    Ok(pages::decode(coordinate)?.to_string())
 }
 
 pub const MOMENT: &str = r#"{"type":"string","examples":["17","2026-01-02T03:04:05Z","10m"]}"#;

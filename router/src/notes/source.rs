@@ -30,6 +30,7 @@ const ATTEMPTS: u32 = 8;
 
 /// Reads from a tenant's shard. It does not borrow from the request, so that responses can be
 /// streamed.
+#[derive(Clone)]
 pub struct Source {
     app: App,
     tenant: String,
@@ -43,39 +44,21 @@ pub struct Source {
     series: Option<ReadSeries>,
 }
 
-impl Clone for Source {
-    fn clone(&self) -> Self {
-        let (tenant, series) = (self.tenant.clone(), self.series.clone());
-        Self { app: self.app.clone(), tenant, series, ..*self }
-    }
-}
-
 impl Source {
     /// A reader for the tenant of `call`.
     pub fn new(call: &Call<'_>, caller: &Caller) -> Result<Self, ApiError> {
-        Ok(Self {
-            app: call.app.clone(),
-            tenant: caller.tenant.clone(),
-            shard: caller.shard,
-            stale: scrolls::is_stale(call.query)?,
-            at: None,
-            files: false,
-            series: None,
-        })
+        let stale = scrolls::is_stale(call.query)?;
+        Ok(Self { stale, ..Self::at_leader(call.app, &caller.tenant, caller.shard) })
     }
 
     /// A reader for an administrator.
     pub fn of_tenant(app: &App, tenant: &TenantRecord) -> Self {
-        let (id, shard) = (tenant.id.clone(), TenantLocation::from(tenant));
-        Self {
-            app: app.clone(),
-            tenant: id,
-            shard,
-            stale: false,
-            at: None,
-            files: false,
-            series: None,
-        }
+        Self::at_leader(app, &tenant.id, tenant.into())
+    }
+
+    fn at_leader(app: &App, tenant: &str, shard: TenantLocation) -> Self {
+        let (app, tenant) = (app.clone(), tenant.to_owned());
+        Self { app, tenant, shard, stale: false, at: None, files: false, series: None }
     }
 
     /// Returns a copy of this reader that reads at an earlier revision. It always asks the leader,

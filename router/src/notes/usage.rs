@@ -1,7 +1,6 @@
 //! The storage of a tenant, and how far back its history is complete.
 
 use ranch_api::usage::{TenantStorage, TenantUsage};
-use ranch_proto::schema::{self, ReadRequest, read_reply, read_request};
 
 use crate::forwarding::auth::Caller;
 use crate::forwarding::error::ApiError;
@@ -12,13 +11,8 @@ use crate::http::date;
 /// Reads the usage of the caller's tenant. A key with a scope gets no sizes, because they would
 /// tell it about other scrolls, and about parts that these share with its own.
 pub async fn read(call: &Call<'_>, caller: &Caller) -> Result<TenantUsage, ApiError> {
-    let kind = Some(read_request::Kind::Usage(schema::TenantUsage {}));
-    let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
-    let reply =
-        call.app.forward.read(TenantLocation { key: None, ..caller.shard }, request).await?;
-    let Some(read_reply::Kind::Usage(usage)) = reply.kind else {
-        return Err(ApiError::InvalidReply);
-    };
+    let unscoped = TenantLocation { key: None, ..caller.shard };
+    let usage = call.app.forward.usage(unscoped, &caller.tenant).await?;
     let directory = call.app.directory().read();
     let storage = TenantStorage {
         scrolls: usage.scrolls,

@@ -1,7 +1,6 @@
 //! Applies the edits of a tenants file through the meta group, many tenants at a time, so that a
 //! file with hundreds of tenants is applied quickly.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -14,7 +13,6 @@ use super::plan::{Change, Kind, Plan, plan};
 use super::{Summary, TenantsFileError};
 use crate::forwarding::auth::audit::{self, Details};
 use crate::forwarding::forward::Forward;
-use crate::forwarding::metadata::wait_for_directory::wait_for_directory;
 
 /// Maximum changes in flight. The meta group's leader packs them into few log entries.
 const IN_FLIGHT_MAX: usize = 64;
@@ -29,7 +27,6 @@ const ENTRIES_MAX: usize = 500;
 /// Applies the edits of a file. Others may change the same tenants meanwhile, so after a conflict
 /// the file is compared again.
 pub(super) async fn apply<S: Shards>(
-    shards: &Arc<S>,
     forward: &Forward<S>,
     contents: &FileContents,
     edits: &Edits,
@@ -37,9 +34,9 @@ pub(super) async fn apply<S: Shards>(
     let mut summary = None;
     let mut passes_left = PASSES_MAX;
     loop {
-        let plan = plan(&shards.directory().read(), contents, edits)?;
+        let plan = plan(&forward.directory().read(), contents, edits)?;
         let summary = summary.get_or_insert_with(|| summarize(&plan)).clone();
-        let conflict = execute_all(shards, forward, plan.changes).await?;
+        let conflict = execute_all(forward, plan.changes).await?;
         passes_left -= 1;
         match conflict {
             None => return Ok(summary),
@@ -64,7 +61,6 @@ fn summarize(plan: &Plan) -> Summary {
 /// Executes changes, many at a time, and waits until this router's directory contains them. A
 /// conflict is not an error yet, but is returned.
 pub(super) async fn execute_all<S: Shards>(
-    shards: &Arc<S>,
     forward: &Forward<S>,
     changes: Vec<Change>,
 ) -> Result<Option<TenantsFileError>, TenantsFileError> {
@@ -72,7 +68,7 @@ pub(super) async fn execute_all<S: Shards>(
     let results: Vec<ChangeResult> = results.buffer_unordered(IN_FLIGHT_MAX).try_collect().await?;
     let epoch = results.iter().map(|outcome| outcome.epoch).max().unwrap_or(0);
     let is_current = |directory: &Directory| directory.epoch >= epoch;
-    if !wait_for_directory(&**shards, DIRECTORY_TIMEOUT, is_current).await {
+    if !forward.wait_for_directory(DIRECTORY_TIMEOUT, is_current).await {
         // The changes have taken effect. Only the next request to this router may miss them.
         tracing::warn!("this router's directory lacks changes of the tenants file");
     }
@@ -82,7 +78,6 @@ pub(super) async fn execute_all<S: Shards>(
 /// Stores the contents of the file in the meta group, for routers that start later, and waits until
 /// this router's directory contains them.
 pub(super) async fn record<S: Shards>(
-    shards: &Arc<S>,
     forward: &Forward<S>,
     entries: Vec<FileEntry>,
 ) -> Result<(), TenantsFileError> {
@@ -102,7 +97,7 @@ pub(super) async fn record<S: Shards>(
         }
         epoch = epoch.max(result.epoch);
     }
-    wait_for_directory(&**shards, DIRECTORY_TIMEOUT, |directory| directory.epoch >= epoch).await;
+    forward.wait_for_directory(DIRECTORY_TIMEOUT, |directory| directory.epoch >= epoch).await;
     Ok(())
 }
 

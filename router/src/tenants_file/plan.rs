@@ -12,7 +12,7 @@ use ranch_proto::schema::{
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
-use crate::forwarding::metadata::tenant_records::{check_zone, key_record};
+use crate::forwarding::tenant_records::{check_zone, key_record};
 use crate::http::date;
 
 /// With at least this many tenants, disabling most of them needs a confirmation.

@@ -24,7 +24,6 @@ use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
 use super::{Summary, TenantsFileError};
 use crate::forwarding::forward::Forward;
-use crate::forwarding::metadata::wait_for_directory::{catch_up, wait_for_directory};
 
 /// Maximum wait for the cluster to be bootstrapped, and for its directory.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(1);
@@ -44,7 +43,6 @@ pub(super) enum Trigger {
 
 /// A tenants file that is being followed.
 pub(super) struct Synchronizer<S> {
-    shards: Arc<S>,
     forward: Forward<S>,
     path: PathBuf,
     /// The file has existed before, so it must not be created again if it is missing.
@@ -86,10 +84,9 @@ impl ReadFile {
 
 impl<S: Shards> Synchronizer<S> {
     pub(super) fn new(shards: Arc<S>, path: PathBuf) -> Self {
-        let forward = Forward::new(Arc::clone(&shards), CHANGE_TIMEOUT, Arc::default());
+        let forward = Forward::new(shards, CHANGE_TIMEOUT, Arc::default());
         let (generations, last_sidecar) = (Generations::new(), Sidecar::default());
         Self {
-            shards,
             forward,
             path,
             has_existed: false,
@@ -114,10 +111,10 @@ impl<S: Shards> Synchronizer<S> {
         &mut self,
         trigger: Trigger,
     ) -> Result<Summary, TenantsFileError> {
-        if !wait_for_directory(&*self.shards, BOOTSTRAP_TIMEOUT, Directory::is_served).await {
+        if !self.forward.wait_for_directory(BOOTSTRAP_TIMEOUT, Directory::is_served).await {
             return Err(TenantsFileError::NotBootstrapped);
         }
-        let cluster = cluster(&self.shards.directory().read());
+        let cluster = cluster(&self.forward.directory().read());
         let mut sidecar = LockedSidecar::acquire(&self.path, &cluster, &self.last_sidecar).await?;
         // Read before the text, so that a change in between counts as a later one.
         let changed_ms = changed_ms(&self.path);
@@ -134,11 +131,11 @@ impl<S: Shards> Synchronizer<S> {
             shapes::read(&text).map_err(|source| TenantsFileError::Contents { source })?;
         if edited {
             // An edit that matches an outdated directory would count as applied.
-            let current = catch_up(&*self.shards, &self.forward).await;
+            let current = self.forward.catch_up().await;
             current.map_err(|source| TenantsFileError::Forward { source })?;
         }
         let read = {
-            let directory = self.shards.directory().read();
+            let directory = self.forward.directory().read();
             let before = sidecar.contents.states();
             let mut data_dirs = sidecar.contents.data_dirs.clone();
             namesakes::reject(&directory, &mut contents, &mut data_dirs);
@@ -160,7 +157,7 @@ impl<S: Shards> Synchronizer<S> {
             ReadFile { text, changed_ms, edited, states, edits, data_dirs }
         };
         let mut summary = if read.edited || !read.edits.by_id.is_empty() {
-            apply(&self.shards, &self.forward, &contents, &read.edits).await?
+            apply(&self.forward, &contents, &read.edits).await?
         } else {
             Summary { unchanged: contents.tenants.len(), ..Summary::default() }
         };
@@ -212,7 +209,7 @@ impl<S: Shards> Synchronizer<S> {
     ) -> Result<(), TenantsFileError> {
         let (entries, new_text, generations, epoch) = {
             // Rendering a large file takes long, and the lock would hold up revocations.
-            let directory = self.shards.directory().read().clone();
+            let directory = self.forward.directory().read().clone();
             if directory.epoch < sidecar.contents.epoch {
                 // A router with a newer directory has updated the file. This router will receive
                 // the same directory soon.
@@ -231,7 +228,7 @@ impl<S: Shards> Synchronizer<S> {
                 directory.epoch,
             )
         };
-        record(&self.shards, &self.forward, entries).await?;
+        record(&self.forward, entries).await?;
         self.is_behind = false;
         let (mut text, mut states) = (read.text, read.states.clone());
         if let Some(new_text) = new_text {
@@ -255,7 +252,7 @@ impl<S: Shards> Synchronizer<S> {
         self.mark(&read.states, &states).await?;
         self.generations = generations;
         self.generations.retain(|id, _| states.contains_key(id));
-        let cluster = cluster(&self.shards.directory().read());
+        let cluster = cluster(&self.forward.directory().read());
         let mut contents = Sidecar::new(cluster, digest(&text), epoch, &states);
         contents.data_dirs = read.data_dirs;
         self.last_sidecar = contents.clone();
@@ -294,7 +291,7 @@ impl<S: Shards> Synchronizer<S> {
         contents.tenants.retain(|entry| !ids.contains(&entry.id));
         contents.rejected = rejected.to_vec();
         let (states, entries) = {
-            let directory = self.shards.directory().read();
+            let directory = self.forward.directory().read();
             let states = listed_states(&directory, &contents, Some(before));
             let ids: BTreeSet<&String> = before.keys().chain(states.keys()).collect();
             let changed = ids.into_iter().filter(|id| before.get(*id) != states.get(*id));
@@ -302,21 +299,21 @@ impl<S: Shards> Synchronizer<S> {
             let entries = changed.filter_map(entry).collect();
             (states, entries)
         };
-        record(&self.shards, &self.forward, entries).await?;
+        record(&self.forward, entries).await?;
         self.mark_keys(&contents).await?;
         Ok(states)
     }
 
     async fn mark_keys(&self, contents: &FileContents) -> Result<(), TenantsFileError> {
-        let changes = key_marks(&self.shards.directory().read(), contents);
-        execute_all(&self.shards, &self.forward, changes).await.map(drop)
+        let changes = key_marks(&self.forward.directory().read(), contents);
+        execute_all(&self.forward, changes).await.map(drop)
     }
 
     /// Marks the tenants of the file in the directory, so that removing an entry disables its
     /// tenant.
     async fn mark(&self, read: &States, states: &States) -> Result<(), TenantsFileError> {
         let changes: Vec<Change> = {
-            let directory = self.shards.directory().read();
+            let directory = self.forward.directory().read();
             let listed = states.keys().filter_map(|id| directory.tenants.get(id));
             let unmarked = listed.filter(|known| !known.from_file && !known.purging);
             let unmarked = unmarked.filter(|known| !self.awaits_entry(&directory, read, known));
@@ -327,7 +324,7 @@ impl<S: Shards> Synchronizer<S> {
             };
             unmarked.map(mark).collect()
         };
-        execute_all(&self.shards, &self.forward, changes).await.map(drop)
+        execute_all(&self.forward, changes).await.map(drop)
     }
 }
 

@@ -30,8 +30,9 @@ async fn ask_modern(client: &Client, method: &str, mut params: Value) -> Reply {
 
 /// What a tool answers: whether it is an error, and its blocks of text.
 async fn use_tool(client: &Client, name: &str, arguments: Value) -> (bool, Vec<String>) {
-    let reply = ask(client, "tools/call", json!({"name": name, "arguments": arguments})).await;
-    assert_eq!(reply.status, 200, "{}", reply.text());
+    let reply = ask(client, "tools/call", json!({"name": name, "arguments": arguments}))
+        .await
+        .with_status(200);
     let result = &reply.json()["result"];
     let blocks = result["content"].as_array().unwrap().iter();
     let texts = blocks.map(|block| block["text"].as_str().unwrap().to_owned());

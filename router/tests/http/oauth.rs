@@ -94,8 +94,9 @@ async fn redeem(router: &Router, code: &str, changes: Pairs<'_>) -> Reply {
 }
 
 pub async fn sign_in(router: &Router, answers: Pairs<'_>) -> Value {
-    let reply = redeem(router, &code_of(&consent(router, &page(&[]), answers).await), &[]).await;
-    assert_eq!(reply.status, 200, "{}", reply.text());
+    let reply = redeem(router, &code_of(&consent(router, &page(&[]), answers).await), &[])
+        .await
+        .with_status(200);
     reply.json()
 }
 

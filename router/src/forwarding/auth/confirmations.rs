@@ -10,8 +10,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::forwarding::app::App;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
 
 /// Minimum time between the starts of two rounds.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);

@@ -20,8 +20,7 @@ use ranch_proto::grant::ValidGrant;
 use crate::forwarding::app::App;
 use crate::forwarding::auth::{self, Identity};
 use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
 use crate::http::date;
 use crate::paths::MCP;
 

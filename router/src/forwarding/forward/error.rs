@@ -95,16 +95,16 @@ fn machine(node: u32) -> String {
 impl ForwardError {
     /// Whether the tenant is over its rate or its calls per day.
     #[must_use]
-    pub fn is_over_limit(&self) -> bool {
+    pub fn is_over_limit(self) -> bool {
         matches!(self, Self::RateLimited { .. } | Self::CallsExhausted { .. })
     }
 
     /// When to retry, in seconds, if the error says so.
     #[must_use]
-    pub fn retry_after_s(&self) -> Option<u32> {
+    pub fn retry_after_s(self) -> Option<u32> {
         match self {
             Self::RateLimited { retry_after_ms } | Self::CallsExhausted { retry_after_ms } => {
-                Some(seconds(*retry_after_ms))
+                Some(seconds(retry_after_ms))
             }
             Self::TooManyRefusals => Some(1),
             Self::DiskFull { .. } | Self::DiskShareUsed { .. } => Some(DISK_FULL_S),

@@ -13,7 +13,7 @@ use ranch_proto::{Directory, RequestId};
 use crate::forwarding::auth;
 use crate::forwarding::auth::audit::{self, Details};
 use crate::forwarding::error::ApiError;
-use crate::forwarding::metadata::wait_for_directory::DIRECTORY_TIMEOUT;
+use crate::forwarding::forward::DIRECTORY_TIMEOUT;
 use crate::forwarding::request::call::Call;
 
 pub struct Change<'a> {

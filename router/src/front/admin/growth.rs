@@ -11,6 +11,7 @@ use ranch_placement::Survey;
 use ranch_proto::schema::MetaStatus;
 use ranch_proto::{Directory, NodeId};
 
+use crate::cluster::catch_up::mib;
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::call::Call;
@@ -53,8 +54,4 @@ fn check_space(
 
 fn node_name(directory: &Directory, node: NodeId) -> String {
     directory.nodes.get(&node).map_or_else(|| format!("node {node}"), |known| known.name.clone())
-}
-
-fn mib(bytes: u64) -> String {
-    format!("{} MiB", bytes.div_ceil(1 << 20))
 }

@@ -26,8 +26,8 @@ use crate::forwarding::auth::confirmations;
 use crate::forwarding::auth::tokens::{Purpose, Token};
 use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::ForwardError;
-use crate::forwarding::metadata::tenant_records::key_record;
 use crate::forwarding::request::call::Call;
+use crate::forwarding::tenant_records::key_record;
 use crate::http::date;
 use crate::http::response::{self, Response};
 

@@ -104,6 +104,20 @@ pub async fn checksum(
     Ok(response)
 }
 
+/// The pattern of the coordinates that begin with these components.
+fn pattern_of<T: ToString>(components: impl IntoIterator<Item = T>) -> String {
+    let mut pattern = String::new();
+    for (index, component) in components.into_iter().enumerate() {
+        match index {
+            0 => {}
+            3 | 6 => pattern.push('/'),
+            _ => pattern.push('.'),
+        }
+        pattern.push_str(&component.to_string());
+    }
+    pattern
+}
+
 pub async fn status(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let phext = current_phext(call)?;
     let (PhextSize { scrolls: count, bytes, .. }, applied) =

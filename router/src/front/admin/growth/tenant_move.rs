@@ -5,10 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use ranch_api::admin::TenantMoveResponse;
 use ranch_proto::GroupId;
-use ranch_proto::schema::{
-    MoveReason, MoveTenant, ReadRequest, TenantRecord, TenantUsage, meta_command::Action,
-    read_reply, read_request,
-};
+use ranch_proto::schema::{MoveReason, MoveTenant, TenantRecord, meta_command::Action};
 
 use super::{check_space, propose};
 use crate::cluster::tenant_moves;
@@ -79,13 +76,7 @@ async fn check_target(
     tenant: &TenantRecord,
     target: GroupId,
 ) -> Result<(), ApiError> {
-    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let read = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
-    let Some(read_reply::Kind::Usage(usage)) =
-        call.app.forward.read(tenant.into(), read).await?.kind
-    else {
-        return Err(ApiError::InvalidReply);
-    };
+    let usage = call.app.forward.usage(tenant.into(), &tenant.id).await?;
     let survey = call.app.survey().await;
     let directory = call.app.directory().read();
     let nodes = directory.nodes_of(target);

@@ -17,9 +17,8 @@ use ranch_proto::Command;
 use ranch_proto::backup;
 use ranch_proto::hex;
 use ranch_proto::schema::{
-    BackupScroll, FinishRestore, Op, OpStatus, ReadRequest, RestoreTenant, Restored,
-    RestoredTotals, Role, TenantRecord, TenantUsage, Usage, meta_command::Action, op, read_reply,
-    read_request,
+    BackupScroll, FinishRestore, Op, OpStatus, RestoreTenant, Restored, RestoredTotals, Role,
+    TenantRecord, Usage, meta_command::Action, op,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 
@@ -52,7 +51,7 @@ const DEMO: &str = "demo";
 pub async fn list(call: &Call<'_>) -> Result<Response, ApiError> {
     let page = Page::parse(call)?;
     let untouched_demo = match call.app.tenant(DEMO).ok().filter(|demo| demo.restored.is_none()) {
-        Some(demo) => usage(call, &demo).await?.revision == 0,
+        Some(demo) => call.app.forward.usage((&demo).into(), &demo.id).await?.revision == 0,
         None => false,
     };
     let (tenants, next) = page.read(&call.app.directory().read(), |tenant| ExistingTenant {
@@ -174,7 +173,7 @@ pub async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response,
         return Ok(response::json(StatusCode::OK, &finish_response(&tenant, api_key)));
     }
     let tenant = restoring(call, id).await?;
-    compare(id, &usage(call, &tenant).await?, &expected)?;
+    compare(id, &call.app.forward.usage((&tenant).into(), &tenant.id).await?, &expected)?;
     let revision = unused_revision(expected.revision, date::now_ms());
     let totals = RestoredTotals { revision, last_write_ms: expected.last_write_ms };
     let command = Command::restore_totals(id, totals, expected.expiry_clock_ms.unwrap_or(0));
@@ -234,15 +233,6 @@ fn compare(id: &str, found: &Usage, expected: &ExpectedTotals) -> Result<(), Api
             found.0, found.1, found.2, found.3, wanted.0, wanted.1, wanted.2, wanted.3
         ),
     })
-}
-
-async fn usage(call: &Call<'_>, tenant: &TenantRecord) -> Result<Usage, ApiError> {
-    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
-    match call.app.forward.read(TenantLocation::from(tenant), request).await?.kind {
-        Some(read_reply::Kind::Usage(usage)) => Ok(usage),
-        _ => Err(ApiError::InvalidReply),
-    }
 }
 
 const SHARED: Parameter =

@@ -8,7 +8,7 @@ use ranch_api::admin::Loss;
 use ranch_api::admin::ProfileName;
 use ranch_api::keys::ScopeRule;
 use ranch_proto::directory::{Directory, SharedDirectory};
-use ranch_proto::schema::{ReadRequest, TenantRecord, TenantUsage, read_reply, read_request};
+use ranch_proto::schema::TenantRecord;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -18,9 +18,8 @@ use super::{TENANT_ID, TenantStatus, status};
 use crate::describe::{Description, json};
 use crate::forwarding::auth::scope;
 use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::TenantLocation;
-use crate::forwarding::metadata::tenant_records::data_dir;
 use crate::forwarding::request::call::Call;
+use crate::forwarding::tenant_records::data_dir;
 use crate::http::date;
 use crate::http::response::{self, BodyError, JSON, Pieces, Response};
 
@@ -156,12 +155,7 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
 /// Storage and calls of a tenant, from its shard.
 pub async fn stats(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let tenant = call.app.tenant(id)?;
-    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: tenant.id.clone(), kind, ..ReadRequest::default() };
-    let reply = call.app.forward.read(TenantLocation::from(&tenant), request).await?;
-    let Some(read_reply::Kind::Usage(usage)) = reply.kind else {
-        return Err(ApiError::InvalidReply);
-    };
+    let usage = call.app.forward.usage((&tenant).into(), &tenant.id).await?;
     let last_active_ms = usage.last_active_ms.max(usage.last_write_ms);
     let stats = Stats {
         tenant_id: id,

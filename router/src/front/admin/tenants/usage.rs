@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use ranch_platform::shares::Owner;
 use ranch_proto::calls::DAY_MS;
-use ranch_proto::schema::{TenantRecord, TenantUsage, Usage, read_reply, read_request};
+use ranch_proto::schema::{TenantRecord, Usage};
 use ranch_proto::{Directory, GroupId};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -21,7 +21,6 @@ use crate::forwarding::request::call::Call;
 use crate::front::admin::metrics;
 use crate::http::date;
 use crate::http::response::{self, Response};
-use crate::notes::source::Source;
 
 const LIMIT_DEFAULT: u64 = 50;
 const LIMIT_MAX: u64 = 200;
@@ -183,12 +182,10 @@ async fn sort_values(app: &App, value: fn(&Usage) -> u64) -> (SortValues, BTreeS
 }
 
 async fn usage_of(app: &App, tenant: &TenantRecord) -> Option<Usage> {
-    let source = Source::of_tenant(app, tenant);
-    let reply = source.ask(read_request::Kind::Usage(TenantUsage {}));
-    match tokio::time::timeout(SHARD_TIMEOUT, reply).await {
-        Ok(Ok((Some(read_reply::Kind::Usage(usage)), _))) => Some(usage),
-        _ => None,
-    }
+    tokio::time::timeout(SHARD_TIMEOUT, app.forward.usage(tenant.into(), &tenant.id))
+        .await
+        .ok()?
+        .ok()
 }
 
 fn calls_today(usage: &Usage) -> u64 {

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::HeaderValue;
-use ranch_proto::Coordinate;
 use ranch_proto::schema::{Attributes, Op, OpResult, op::Kind};
 
 use crate::forwarding::error::ApiError;
@@ -11,6 +10,7 @@ use crate::forwarding::forward::ForwardError;
 use crate::forwarding::response::output::Output;
 use crate::http::response::{JSON, Response};
 use crate::notes::expiry;
+use crate::notes::past;
 use crate::notes::scrolls::{REVISION, UNDOABLE};
 
 /// Becomes a `ranch_api::batch::OpResult` in the response, without a copy of its text.
@@ -39,10 +39,8 @@ impl Item {
     /// The result of a successful operation.
     pub fn done(op: &Op, result: OpResult) -> Result<Self, ApiError> {
         if matches!(op.kind(), Kind::Read | Kind::Touch) && result.revision == 0 {
-            let coordinate =
-                Coordinate::from_key(&op.coordinate).map_err(|_| ApiError::InvalidReply)?;
             // The applied index of a stale read is reported once, for the whole response.
-            let coordinate = coordinate.to_string();
+            let coordinate = past::printed(&op.coordinate)?;
             let none = ApiError::NoScroll { coordinate, applied: None };
             return Ok(Self::refused(&none, 0));
         }

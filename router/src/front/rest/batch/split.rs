@@ -13,10 +13,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use prost::Message as _;
-use ranch_proto::schema::{
-    Idempotency, Op, OpResult, OpStatus, ReadReply, ReadRequest, TenantUsage, op::Kind, read_reply,
-    read_request,
-};
+use ranch_proto::schema::{Idempotency, Op, OpResult, OpStatus, op::Kind};
 use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::{Command, Coordinate};
 
@@ -170,13 +167,9 @@ async fn fits_quota(app: &App, caller: &Caller, ops: &[Op]) -> bool {
     let quota =
         app.directory().read().tenants.get(&caller.tenant).and_then(|tenant| tenant.quota_bytes);
     let Some(quota) = quota else { return true };
-    let kind = Some(read_request::Kind::Usage(TenantUsage {}));
-    let request = ReadRequest { tenant: caller.tenant.clone(), kind, ..ReadRequest::default() };
     let limit = app.forward.timeout(caller.shard.shard, USAGE_TIMEOUT);
-    let reply = tokio::time::timeout(limit, app.forward.read(caller.shard, request)).await;
-    let Ok(Ok(ReadReply { kind: Some(read_reply::Kind::Usage(usage)), .. })) = reply else {
-        return false;
-    };
+    let usage = app.forward.usage(caller.shard, &caller.tenant);
+    let Ok(Ok(usage)) = tokio::time::timeout(limit, usage).await else { return false };
     let added: u64 = ops.iter().map(|op| op.encoded_len() as u64 + SCROLL_COST).sum();
     usage.storage_bytes + added <= quota
 }

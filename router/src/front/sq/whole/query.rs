@@ -371,16 +371,7 @@ impl Results {
 fn common(from: &Coordinate, to: &Coordinate) -> String {
     let (Some(from), Some(to)) = (from.numeric(), to.numeric()) else { return String::new() };
     let same = from.iter().zip(to).take_while(|(from, to)| *from == to).map(|(from, _)| from);
-    let mut pattern = String::new();
-    for (index, component) in same.enumerate() {
-        match index {
-            0 => {}
-            3 | 6 => pattern.push('/'),
-            _ => pattern.push('.'),
-        }
-        pattern.push_str(&component.to_string());
-    }
-    pattern
+    super::pattern_of(same)
 }
 
 #[cfg(test)]

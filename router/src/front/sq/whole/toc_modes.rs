@@ -120,19 +120,8 @@ fn components(text: &str) -> Result<Vec<u64>, ApiError> {
 
 /// The pattern of coordinates that begin like this; `None` if no coordinate can.
 fn pattern(at: &[u64]) -> Option<String> {
-    let mut pattern = String::new();
-    for (index, component) in at.iter().enumerate() {
-        if *component == 0 || *component > u32::MAX.into() {
-            return None;
-        }
-        match index {
-            0 => {}
-            3 | 6 => pattern.push('/'),
-            _ => pattern.push('.'),
-        }
-        pattern.push_str(&component.to_string());
-    }
-    Some(pattern)
+    let is_valid = |component: &u64| (1..=u32::MAX.into()).contains(component);
+    at.iter().all(is_valid).then(|| super::pattern_of(at))
 }
 
 /// The number and the bytes of the scrolls below `at`.
