@@ -8,10 +8,6 @@ use parking_lot::Mutex;
 
 use crate::schema::{ReadRequest, read_request};
 
-tokio::task_local! {
-    static CURRENT: Option<SharedTimeline>;
-}
-
 /// What a request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -128,25 +124,6 @@ impl SharedTimeline {
         timeline.enter(Phase::Other, now);
         *timeline
     }
-}
-
-/// Makes `timeline` the current one while `future` runs.
-pub fn scope<F: Future>(
-    timeline: Option<SharedTimeline>,
-    future: F,
-) -> impl Future<Output = F::Output> {
-    CURRENT.scope(timeline, future)
-}
-
-/// The timeline of the current request; `None` in a background task.
-#[must_use]
-pub fn current() -> Option<SharedTimeline> {
-    CURRENT.try_with(Clone::clone).ok().flatten()
-}
-
-/// Moves the current request to another phase. Does nothing in a background task.
-pub fn enter(phase: Phase) {
-    let _ = CURRENT.try_with(|it| it.as_ref().map(|it| it.enter(phase, Instant::now())));
 }
 
 impl ReadRequest {

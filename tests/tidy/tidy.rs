@@ -188,6 +188,16 @@ fn files_have_no_open_tasks_and_no_paths_of_a_machine() {
     assert_none(&faults);
 }
 
+/// A reader could not follow such a value from where it is set to where it is used.
+#[test]
+fn no_context_travels_in_a_task_local() {
+    // Composed here, so that this file does not contain it.
+    let name = ["task_local", "!"].concat();
+    let users = files(&["rs"]).into_iter().filter(|file| file.text.contains(&name));
+    let faults = users.map(|file| format!("{}: pass the value instead of using {name}", file.path));
+    assert_none(&faults.collect::<Vec<_>>());
+}
+
 #[test]
 fn state_machines_are_deterministic() {
     let mut faults = Vec::new();

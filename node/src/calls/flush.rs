@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use ranch_groups::Requester;
 use ranch_proto::schema::{PendingCalls, Request, TenantCalls, Usage, request};
 use ranch_proto::{Command, CommandKind, GroupId, NodeId, ShardError};
 
@@ -130,7 +131,8 @@ impl CallFlusher {
         let (mut some_written, mut moving) = (false, Vec::new());
         for chunk in calls.chunks(TENANTS_MAX) {
             let command = Command::upkeep("", CommandKind::Calls(chunk.to_vec()));
-            let refused = shard.propose(command, 1, None).await.map_err(|error| match error {
+            let result = shard.propose(command, Requester::BACKGROUND).await;
+            let refused = result.map_err(|error| match error {
                 // Some counts are written, so report an unknown outcome: the caller must not write
                 // them again.
                 error if some_written => ShardError::Unknown { detail: error.to_string() },

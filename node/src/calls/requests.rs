@@ -1,6 +1,6 @@
 //! Records the calls of requests, and adds call counts to reports of a tenant's usage.
 
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_proto::schema::{CallMethod, ReadReply, ReadRequest, RecordCall, read_reply};
 use ranch_proto::{GroupId, ShardError};
 
@@ -62,12 +62,13 @@ impl CallCounters {
         &self,
         shard: &ShardGroup,
         read: &ReadRequest,
+        requester: Requester<'_>,
     ) -> Result<ReadReply, ShardError> {
         let counters = self.shard(shard.core().group());
         // The lock comes after the barrier, so that no read waits for the round of another.
-        shard.barrier(read).await?;
+        shard.barrier(read, requester).await?;
         let _flushing = counters.flushing.read().await;
-        let mut reply = shard.read_after_barrier(read, 1).await?;
+        let mut reply = shard.read_after_barrier(read, requester).await?;
         let now_ms = now_ms();
         match &mut reply.kind {
             Some(read_reply::Kind::Usage(usage)) => {

@@ -1,5 +1,6 @@
 //! The leader of the meta group plans a recovery, and records it in the directory.
 
+use ranch_groups::Requester;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
     MetaStatus, Record, Recover, RecoveryPlan, RecoveryRequest, Survey, SurveyRequest,
@@ -19,6 +20,7 @@ use crate::storage::identity::replace_file;
 pub(crate) async fn recover(
     recovery: &Recovery,
     request: &RecoveryRequest,
+    requester: Requester<'_>,
 ) -> Result<RecoveryPlan, ShardError> {
     let meta = recovery.groups.meta().ok_or(ShardError::NoReplica)?;
     meta.core().read_barrier().await?;
@@ -33,7 +35,7 @@ pub(crate) async fn recover(
     let restarting = recover.shards.iter().filter(|shard| shard.restarts);
     plan.restarting.extend(restarting.map(|shard| shard.group));
     let lost = recover.lost.clone();
-    let result = meta.propose(meta_command(Action::Recover(recover))).await?;
+    let result = meta.propose_for(meta_command(Action::Recover(recover)), requester).await?;
     match result.status() {
         MetaStatus::MetaOk => {
             tracing::warn!(?lost, shards = ?plan.restarting, "continuing without the lost nodes");

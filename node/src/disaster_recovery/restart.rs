@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use ranch_groups::{GroupCore, ShardGroup};
+use ranch_groups::{GroupCore, Requester, ShardGroup};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{RecoveryRequest, ShardEntry, SurveyRequest};
 use ranch_proto::{Command, CommandKind, GroupId, NodeId};
@@ -63,7 +63,8 @@ async fn next_step(recovery: &Recovery, pending: FenceState) -> Result<(), Strin
     };
     let lost: Vec<u32> = pending.lost.into_iter().collect();
     if meta.is_leader() && !meta.status().lost_majority {
-        let plan = coordinator::recover(recovery, &RecoveryRequest { lost, dry_run: false }).await;
+        let request = RecoveryRequest { lost, dry_run: false };
+        let plan = coordinator::recover(recovery, &request, Requester::BACKGROUND).await;
         let refused = plan.map_err(|error| error.to_string())?.refused;
         return if refused.is_empty() { Ok(()) } else { Err(refused) };
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_platform::shares::{Owner, Share, Shares};
 use ranch_proto::ShardError;
 use ranch_proto::schema::search_scrolls::Query;
@@ -90,10 +90,10 @@ impl Embeddings {
         feed: &MetaFeed,
         shard: &ShardGroup,
         mut read: ReadRequest,
-        weight: u32,
+        requester: Requester<'_>,
     ) -> Result<ReadReply, ShardError> {
         // The barrier comes first, because only the leader should ask the model.
-        shard.barrier(&read).await?;
+        shard.barrier(&read, requester).await?;
         let tenant = read.tenant.clone();
         let rules = {
             let directory = feed.directory().read();
@@ -114,7 +114,7 @@ impl Embeddings {
             }
             search.query_vector = Some(QueryVector { model, vector, rules: rules.unwrap_or(0) });
         }
-        let mut reply = shard.read_after_barrier(&read, weight).await?;
+        let mut reply = shard.read_after_barrier(&read, requester).await?;
         if let Some(read_reply::Kind::Search(found)) = &mut reply.kind
             && let Some(status) = &mut found.meaning
         {

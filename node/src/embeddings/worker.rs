@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_platform::host;
 use ranch_proto::directory::{Directory, Freshness, TenantKind};
 use ranch_proto::schema::{OpStatus, StoreVectors, TenantRecord};
@@ -371,7 +371,8 @@ impl Job {
         let command = Command::request(&self.tenant, CommandKind::Vectors(Box::new(vectors)));
         let mut command = command.for_generation(admission.generation);
         command.tenure.arrived = Some(admission.arrived).filter(|arrived| *arrived > 0);
-        let result = self.shard.propose(command, admission.weight, None).await?;
+        let requester = Requester::BACKGROUND.with_weight(admission.weight);
+        let result = self.shard.propose(command, requester).await?;
         match &result.results[..] {
             [only] if only.status() == OpStatus::OpOk => Ok(()),
             _ => Err(ShardError::unavailable("the vectors of the tenant have changed meanwhile")),

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_platform::host;
 use ranch_proto::directory::TenantKind;
 use ranch_proto::{Command, Directory, GroupId, ReplicaId, ShardError};
@@ -162,7 +162,7 @@ pub(super) async fn propose_due(
         if tenant == busy {
             continue;
         }
-        match shard.propose(command, 1, None).await {
+        match shard.propose(command, Requester::BACKGROUND).await {
             // A tenant that is busy or moving must not keep the others from their turns.
             Err(error @ (ShardError::Overloaded { .. } | ShardError::Moving { .. })) => {
                 (outcome, busy) = (Err(error), tenant);

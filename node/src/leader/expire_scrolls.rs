@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_platform::host;
 use ranch_proto::schema::TenantRecord;
 use ranch_proto::{Command, GroupId, ShardError};
@@ -81,7 +81,7 @@ impl Deleter {
         if expiry.needs_entry() && self.shortages.admit(group, || false).is_ok() {
             // Without a tenant, this command only advances the clocks of the shard.
             let command = Command::advance_clock(None);
-            outcome = shard.propose(command, 1, None).await.map(drop);
+            outcome = shard.propose(command, Requester::BACKGROUND).await.map(drop);
         }
         let mut tenants = FuturesUnordered::new();
         loop {

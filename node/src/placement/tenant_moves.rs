@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_proto::schema::{
     HashTenantRows, MoveProgress, MoveStep, TenantMove, move_step::Step, reply, tenant_move::Phase,
 };
@@ -209,7 +209,7 @@ pub(crate) async fn propose_step(
     let frees_space =
         matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_));
     shortages.admit(shard.core().group(), || frees_space)?;
-    let mut result = shard.propose(command, 1, None).await?;
+    let mut result = shard.propose(command, Requester::BACKGROUND).await?;
     result.has_clients = moves.clients.are_active(Instant::now());
     Ok(reply::Body::Command(result))
 }

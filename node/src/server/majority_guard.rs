@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use ranch_groups::MetaGroup;
+use ranch_groups::{MetaGroup, Requester};
 use ranch_placement::why_not_remove;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
@@ -46,7 +46,7 @@ impl RequestHandler {
         &self,
         meta: &MetaGroup,
         mut command: MetaCommand,
-        expires: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<MetaResult, ShardError> {
         let is_forced = std::mem::take(&mut command.force);
         let has_tls = self.cluster.links.options().security.credentials().is_some();
@@ -63,12 +63,12 @@ impl RequestHandler {
             Some(Action::Join(join)) if join.replaces != 0 => {
                 (Exit::Revocation, "`ranch certs revoke` on the old machine's name")
             }
-            _ => return meta.propose_with_deadline(command, expires).await,
+            _ => return meta.propose_for(command, requester).await,
         };
         let propose_nothing = |idempotency| {
             let request_id = RequestId::random_bytes();
             let empty = MetaCommand { request_id, idempotency, ..MetaCommand::default() };
-            meta.propose_with_deadline(empty, expires)
+            meta.propose_for(empty, requester)
         };
         let _turn = self.last_discard.lock().await;
         // Afterwards, the directory has all earlier commands, even those of cancelled requests.
@@ -107,7 +107,7 @@ impl RequestHandler {
         {
             self.announce_stop(NodeId(id)).await;
         }
-        meta.propose_with_deadline(command, expires).await
+        meta.propose_for(command, requester).await
     }
 
     /// Allows a node to discard its data, if all groups can do without it.

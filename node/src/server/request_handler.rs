@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_groups::ShardGroup;
+use ranch_groups::{Requester, ShardGroup};
 use ranch_net::link::{ConfirmedReads, expiry};
 use ranch_proto::command::{Policy, Tenure};
 use ranch_proto::parts::FILE_BYTES_MAX;
@@ -18,7 +18,7 @@ use ranch_proto::schema::{
 };
 use ranch_proto::sizes::SCROLL_MAX;
 use ranch_proto::tenant_load::TenantLoad;
-use ranch_proto::timeline::{self, Phase};
+use ranch_proto::timeline::Phase;
 use ranch_proto::{Command, CommandKind, GroupId, NodeId, ReplicaId, ShardError};
 use tokio::sync::watch;
 use tracing::Instrument as _;
@@ -104,18 +104,20 @@ impl RequestHandler {
     /// The request is boxed, because each of the nested futures would hold two copies of it.
     pub(super) async fn handle(&self, request: Box<Request>) -> Reply {
         let trace = RequestTrace::begin(&self.cluster, &request);
-        let answer = pin!(async {
-            if request.relay {
-                Box::pin(self.answer_or_forward(request)).await
-            } else {
-                pin!(self.answer(request)).await
+        let answer = {
+            let timeline = trace.as_ref().map(|trace| &trace.timeline);
+            let requester = Requester { timeline, ..Requester::BACKGROUND };
+            let answer = pin!(async {
+                if request.relay {
+                    Box::pin(self.answer_or_forward(request, requester)).await
+                } else {
+                    pin!(self.answer(request, requester)).await
+                }
+            });
+            match trace.as_ref().and_then(RequestTrace::span_for_debugging) {
+                Some(span) => answer.instrument(span).await,
+                None => answer.await,
             }
-        });
-        let shared = trace.as_ref().map(|trace| trace.timeline.clone());
-        let answer = timeline::scope(shared, answer);
-        let answer = match trace.as_ref().and_then(RequestTrace::span_for_debugging) {
-            Some(span) => answer.instrument(span).await,
-            None => answer.await,
         };
         if let Some(trace) = trace {
             trace.finish(answer.as_ref().err());
@@ -171,8 +173,12 @@ impl RequestHandler {
 
     /// Answers a request, or forwards it if another node leads. Fails at once if this node has no
     /// connection to the leader either.
-    async fn answer_or_forward(&self, request: Box<Request>) -> HandlerResult {
-        let (leader, term) = match self.answer(request.clone()).await {
+    async fn answer_or_forward(
+        &self,
+        request: Box<Request>,
+        requester: Requester<'_>,
+    ) -> HandlerResult {
+        let (leader, term) = match self.answer(request.clone(), requester).await {
             Err(ShardError::NotLeader { leader: Some(leader), term }) => (leader, term),
             answer => return answer,
         };
@@ -195,7 +201,7 @@ impl RequestHandler {
         };
         let request = Request { relay: false, ..*request };
         let is_watch = matches!(&request.body, Some(request::Body::Read(read)) if read.is_watch());
-        timeline::enter(if is_watch { Phase::Other } else { Phase::Forwarding });
+        requester.enter(if is_watch { Phase::Other } else { Phase::Forwarding });
         let reply = tokio::select! {
             biased;
             reply = self.send(leader, request, Instant::now() + wait) => reply?,
@@ -206,12 +212,14 @@ impl RequestHandler {
         reply.body.ok_or_else(|| ShardError::Unknown { detail: "an empty reply".to_owned() })
     }
 
-    async fn answer(&self, request: Box<Request>) -> HandlerResult {
+    async fn answer(&self, request: Box<Request>, requester: Requester<'_>) -> HandlerResult {
         let (groups, cluster) = (&*self.groups, &*self.cluster);
         let sender = (&request.key_hash[..], &*request.acts_for, request.key_epoch);
         check_access(&cluster.feed, sender)?;
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
-        let (call, arrived, expires) = (request.record_call, request.arrived, expiry(&request));
+        let (call, arrived, generation) =
+            (request.record_call, request.arrived, request.generation);
+        let timed = Requester { deadline: expiry(&request), ..requester };
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
@@ -229,7 +237,7 @@ impl RequestHandler {
                 Ok(reply::Body::TenantLoads(self.tenant_load.snapshot()))
             }
             request::Body::Gossip(gossip) => {
-                Ok(reply::Body::Gossip(Box::new(self.gossiper.receive(&gossip, expires))))
+                Ok(reply::Body::Gossip(Box::new(self.gossiper.receive(&gossip, timed.deadline))))
             }
             request::Body::Confirm(_) => {
                 let core = self.groups.core(group).ok_or(ShardError::NoReplica)?;
@@ -245,21 +253,19 @@ impl RequestHandler {
                     .map(reply::Body::Append)
             }
             request::Body::Vote(vote) => {
-                let reply =
-                    Box::pin(raft_requests::vote(groups, cluster, group, target, vote)).await;
-                reply.map(reply::Body::Vote)
+                let reply = raft_requests::vote(groups, cluster, group, target, vote);
+                Box::pin(reply).await.map(reply::Body::Vote)
             }
             request::Body::Transfer(transfer) => {
-                let reply =
-                    Box::pin(raft_requests::transfer(groups, group, target, transfer)).await;
-                reply.map(reply::Body::Transfer)
+                let reply = raft_requests::transfer(groups, group, target, transfer);
+                Box::pin(reply).await.map(reply::Body::Transfer)
             }
             request::Body::Command(mut command) => {
                 command.tenure.arrived = arrived;
-                pin!(self.command(group, command, call, expires)).await
+                pin!(self.command(group, command, call, timed)).await
             }
             request::Body::Read(read) => {
-                let reply = pin!(self.read(group, (request.generation, arrived), &read, call));
+                let reply = pin!(self.read(group, (generation, arrived), &read, call, requester));
                 check_read(&cluster.feed, sender, &read.tenant, reply.await?)
             }
             request::Body::MoveStep(command) => {
@@ -271,7 +277,7 @@ impl RequestHandler {
                 Box::pin(tenant_moves::hash_rows(groups, store, group, range)).await
             }
             request::Body::PendingCalls(pending) => self.pending_calls(group, &pending, call),
-            request::Body::Meta(command) => Box::pin(self.meta_command(*command, expires)).await,
+            request::Body::Meta(command) => Box::pin(self.meta_command(*command, timed)).await,
             request::Body::Members(_) => Box::pin(self.members(group)).await,
             request::Body::TransferLeadership(request) => {
                 let reply = Box::pin(self.leaderships.handle(group, request)).await;
@@ -298,8 +304,8 @@ impl RequestHandler {
                 written.map(|()| reply::Body::Pong(true))
             }
             request::Body::Recover(request) => {
-                let plan = Box::pin(coordinator::recover(&self.recovery, &request)).await;
-                plan.map(reply::Body::Recover)
+                let plan = coordinator::recover(&self.recovery, &request, requester);
+                Box::pin(plan).await.map(reply::Body::Recover)
             }
             request::Body::Export(request) => {
                 let reply = Box::pin(self.backups.handle(group, request)).await;
@@ -313,7 +319,7 @@ impl RequestHandler {
         group: GroupId,
         mut command: Command,
         call: Option<RecordCall>,
-        expires: Option<Instant>,
+        requester: Requester<'_>,
     ) -> HandlerResult {
         let shard = self.healthy_shard(group)?;
         if command.kind.is_leader_only() {
@@ -365,8 +371,8 @@ impl RequestHandler {
         };
         let id = command.tenant.clone();
         let is_expiry = command.is_expiry();
-        let result =
-            shard.propose(command, admission.weight, expires).await.map(reply::Body::Command);
+        let requester = requester.with_weight(admission.weight);
+        let result = shard.propose(command, requester).await.map(reply::Body::Command);
         if result.is_ok() && !is_expiry {
             self.witness.note_write();
         }
@@ -381,6 +387,7 @@ impl RequestHandler {
         (generation, arrived): (u64, Option<u64>),
         read: &ReadRequest,
         call: Option<RecordCall>,
+        requester: Requester<'_>,
     ) -> HandlerResult {
         let shard = self.healthy_shard(group)?;
         if !read.tenant.is_empty() {
@@ -388,13 +395,15 @@ impl RequestHandler {
         }
         match &read.kind {
             Some(read_request::Kind::Usages(_)) if read.tenant.is_empty() => {
-                return Box::pin(self.calls.read_usage(&shard, read)).await.map(reply::Body::Read);
+                return Box::pin(self.calls.read_usage(&shard, read, requester))
+                    .await
+                    .map(reply::Body::Read);
             }
             Some(read_request::Kind::Usage(_)) => {
                 let (id, is_stale) = (read.tenant.as_str(), read.stale);
                 let admission = self.admit(TenantRef::current(group, id))?;
                 admission.check_fence(&shard, id, is_stale)?;
-                let usage = Box::pin(self.calls.read_usage(&shard, read)).await?;
+                let usage = Box::pin(self.calls.read_usage(&shard, read, requester)).await?;
                 admission.check_fence(&shard, id, is_stale)?;
                 return Ok(reply::Body::Read(usage));
             }
@@ -416,10 +425,12 @@ impl RequestHandler {
             Some(call) => self.calls.record(&shard, id, call, limits)?,
             None => None,
         };
+        let requester = requester.with_weight(weight);
         let result = if matches!(&read.kind, Some(read_request::Kind::Search(it)) if it.meaning) {
-            Box::pin(self.embeddings.search(&self.cluster.feed, &shard, read.clone(), weight)).await
+            Box::pin(self.embeddings.search(&self.cluster.feed, &shard, read.clone(), requester))
+                .await
         } else {
-            pin!(shard.read(read, weight)).await
+            pin!(shard.read(read, requester)).await
         };
         let result = result.map(reply::Body::Read);
         self.count_rejection(id, &result);
@@ -496,7 +507,7 @@ impl RequestHandler {
     async fn meta_command(
         &self,
         mut command: MetaCommand,
-        expires: Option<Instant>,
+        requester: Requester<'_>,
     ) -> HandlerResult {
         let meta = self.groups.meta().ok_or(ShardError::NoReplica)?;
         self.verifier.check(GroupId::META)?;
@@ -521,7 +532,7 @@ impl RequestHandler {
         dead_shards::add_to(&mut command, &self.cluster);
         let is_admitted = || is_admitted_when_full(command.action.as_ref());
         self.shortages.admit(GroupId::META, is_admitted)?;
-        self.propose_guarded(meta, command, expires).await.map(Box::new).map(reply::Body::Meta)
+        self.propose_guarded(meta, command, requester).await.map(Box::new).map(reply::Body::Meta)
     }
 
     /// Refuses a machine that joins with the id of another node that is connected. A node that lost

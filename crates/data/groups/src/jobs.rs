@@ -14,7 +14,7 @@ use ranch_platform::host;
 use ranch_platform::round_trip::is_distant;
 use ranch_proto::schema::{CommandResult, JobState, Op, ReadRequest};
 use ranch_proto::spans::Spans;
-use ranch_proto::timeline::{self, Phase};
+use ranch_proto::timeline::Phase;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{Command, ShardError};
 use ranch_raft::group::Flow;
@@ -28,6 +28,7 @@ use crate::job_queue::{JobQueue, Purpose, Ticket};
 use crate::options::GroupOptions;
 use crate::proposer::TenantProposer;
 use crate::reads::Reads;
+use crate::requester::Requester;
 use crate::shard::ShardCodec;
 
 /// Pause before a step asks again for a turn that it was refused.
@@ -80,15 +81,14 @@ impl Jobs {
     pub(super) async fn run(
         self: &Arc<Self>,
         command: &Command,
-        weight: u32,
-        deadline: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<CommandResult, ShardError> {
-        timeline::enter(Phase::Job);
+        requester.enter(Phase::Job);
         let (tenant, request_id) = (command.tenant.as_str(), command.request_id.clone());
-        let patience = deadline.unwrap_or_else(|| Instant::now() + DEFAULT_PATIENCE);
+        let patience = requester.deadline.unwrap_or_else(|| Instant::now() + DEFAULT_PATIENCE);
         let _awaited = self.queue.take(tenant, Purpose::Awaits { request_id, deadline: patience });
         if let Some(id) = self.job_of(command).filter(|_| self.core.is_leader())
-            && let Some(result) = self.task(tenant, id, weight).await
+            && let Some(result) = self.task(tenant, id, requester.weight).await
         {
             return Ok(Arc::unwrap_or_clone(result));
         }
@@ -109,11 +109,11 @@ impl Jobs {
             self.transfer.read().await
         };
         let turn = timeout(TURN_TIMEOUT, turn).await.map_err(|_| self.busy())?;
-        let begun = self.proposer.propose(command.clone(), weight, deadline).await?;
+        let begun = self.proposer.propose(command.clone(), requester).await?;
         if begun.job() != JobState::JobOpen {
             return Ok(begun);
         }
-        let result = self.task(tenant, begun.index, weight);
+        let result = self.task(tenant, begun.index, requester.weight);
         drop((turn, ticket, opening));
         let detail = "the leader has begun the command, and could not finish it";
         let result = result.await.ok_or_else(|| ShardError::Unknown { detail: detail.into() })?;
@@ -132,8 +132,9 @@ impl Jobs {
         &'a self,
         command: &'a Command,
         ticket: &mut Option<Ticket<'a>>,
+        requester: Requester<'_>,
     ) -> Result<bool, ShardError> {
-        timeline::enter(Phase::Job);
+        requester.enter(Phase::Job);
         let (tenant, spans) = (&command.tenant, Arc::new(Spans::of_command(command)));
         if self.blocks(command, &spans) {
             if let [op] = command.ops()
@@ -165,8 +166,9 @@ impl Jobs {
         &'a self,
         request: &'a ReadRequest,
         ticket: &mut Option<Ticket<'a>>,
+        requester: Requester<'_>,
     ) -> Result<(), ShardError> {
-        timeline::enter(Phase::Job);
+        requester.enter(Phase::Job);
         let passes = || Purpose::Reads(Arc::new(Spans::of_read(request)));
         ticket.get_or_insert_with(|| self.queue.take(&request.tenant, passes()));
         self.wait(|| !self.hides(request, self.reader.jobs().epoch())).await
@@ -304,8 +306,9 @@ impl Jobs {
         planner: &Mutex<JobPlanner>,
         weight: u32,
     ) -> Result<JobAction, ShardError> {
+        let requester = Requester::BACKGROUND.with_weight(weight);
         let proposals: Vec<_> =
-            steps.iter().map(|step| self.proposer.propose(step.clone(), weight, None)).collect();
+            steps.iter().map(|step| self.proposer.propose(step.clone(), requester)).collect();
         for (position, result) in join_all(proposals).await.into_iter().enumerate() {
             let result = result?;
             if is_postponed(&result) {

@@ -16,11 +16,13 @@ mod operation_queue;
 mod options;
 mod proposer;
 mod reads;
+mod requester;
 mod shard;
 
 pub use admission::Admission;
 pub use meta::MetaGroup;
 pub use options::GroupOptions;
+pub use requester::Requester;
 pub use shard::ShardGroup;
 
 /// The part of a replica that shards and the meta group share.

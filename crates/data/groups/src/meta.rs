@@ -20,6 +20,7 @@ use crate::admission::work;
 use crate::entry_codec::EntryCodec;
 use crate::options::GroupOptions;
 use crate::proposer::TenantProposer;
+use crate::requester::Requester;
 
 /// Maximum refused attempts whose times a leader remembers.
 const REFUSED_MAX: usize = 256;
@@ -114,20 +115,20 @@ impl MetaGroup {
     /// # Errors
     /// As [`super::ShardGroup::propose`].
     pub async fn propose(&self, command: MetaCommand) -> Result<MetaResult, ShardError> {
-        self.proposer.propose(command, 1, None).await
+        self.proposer.propose(command, Requester::BACKGROUND).await
     }
 
-    /// As [`Self::propose`], for a client that gets an answer by the `deadline` at the latest.
+    /// As [`Self::propose`], for a client.
     ///
     /// # Errors
     /// As [`Self::propose`].
-    pub async fn propose_with_deadline(
+    pub async fn propose_for(
         &self,
         command: MetaCommand,
-        deadline: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<MetaResult, ShardError> {
         let own = command.idempotency.as_ref().and_then(|it| it.order?.own);
-        let mut result = self.proposer.propose(command, 1, deadline).await?;
+        let mut result = self.proposer.propose(command, requester).await?;
         let (mut refused, is_ok) = (self.refused.lock(), result.status() == MetaStatus::MetaOk);
         if let Some(overtaken) = &mut result.overtaken {
             let found = refused.iter().find(|(attempt, _)| Some(*attempt) == overtaken.by);

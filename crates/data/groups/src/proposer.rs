@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_platform::round_trip::{is_distant, stretch};
-use ranch_proto::timeline::{self, Phase};
+use ranch_proto::timeline::Phase;
 use ranch_proto::{ReplicaId, ShardError};
 use ranch_raft::group::{Flow, Proposer, QueuedCommand, SMALL_WORK_MAX, TransferError, Urgency};
 use tokio::sync::oneshot;
@@ -16,6 +16,7 @@ use crate::GroupCore;
 use crate::admission::{Admission, Brake, TURN_TIMEOUT, work};
 use crate::entry_codec::{EntryCodec, TenantBatching};
 use crate::options::GroupOptions;
+use crate::requester::Requester;
 
 /// Maximum time that a command without a deadline waits.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,13 +53,11 @@ impl<C: EntryCodec> TenantProposer<C> {
         self.proposer.transfer_leadership(quiesce, to, urgency).await
     }
 
-    /// Proposes a command of a tenant with this `weight`, and waits until it is applied here. The
-    /// client gets an answer by the `deadline` at the latest, so the command is not proposed later.
+    /// Proposes a command, and waits until it is applied here.
     pub(crate) async fn propose(
         &self,
         command: C::Command,
-        weight: u32,
-        deadline: Option<Instant>,
+        Requester { weight, deadline, timeline }: Requester<'_>,
     ) -> Result<C::Outcome, ShardError> {
         let command = Box::new(command);
         let size = C::size(&command);
@@ -82,7 +81,7 @@ impl<C: EntryCodec> TenantProposer<C> {
             // Locks must also end under overload (R17). An expiry without a deadline comes from the
             // leader's own task, which has at most one in flight for each tenant.
             ignores_limit: deadline.is_none() && C::is_expiry(&command),
-            timeline: timeline::current().inspect(|it| it.enter(Phase::Admission, now)),
+            timeline: timeline.inspect(|it| it.enter(Phase::Admission, now)).cloned(),
             ..QueuedCommand::new(command, flow, work, now, propose_before)
         };
         if queued.is_interactive {

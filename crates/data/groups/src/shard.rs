@@ -13,7 +13,7 @@ use ranch_proto::schema::{
     CommandResult, GroupStatus, ReadReply, ReadRequest, ShardEntry, read_reply,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
-use ranch_proto::timeline::{self, Phase};
+use ranch_proto::timeline::Phase;
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{Command, CommandKind, ReplicaId, RequestId, ShardError};
 use ranch_raft::group::{Flow, GroupError, Network, TransferError, Urgency};
@@ -31,6 +31,7 @@ use crate::operation_queue::{OperationQueue, Place};
 use crate::options::GroupOptions;
 use crate::proposer::TenantProposer;
 use crate::reads::Reads;
+use crate::requester::Requester;
 
 /// Maximum running operations of a tenant.
 const OPERATIONS_MAX: usize = 32;
@@ -154,8 +155,7 @@ impl ShardGroup {
         &self.0.core
     }
 
-    /// Proposes a command of a tenant with this `weight`, and waits until it is applied. The client
-    /// gets an answer by the `deadline` at the latest.
+    /// Proposes a command, and waits until it is applied.
     ///
     /// # Errors
     /// - [`ShardError::Overloaded`]: the tenant has too much work waiting, and nothing was done.
@@ -167,8 +167,7 @@ impl ShardGroup {
     pub async fn propose(
         &self,
         mut command: Command,
-        weight: u32,
-        deadline: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<CommandResult, ShardError> {
         self.0.version.check_served()?;
         command.begins_job = command.needs_job();
@@ -176,15 +175,15 @@ impl ShardGroup {
             return Ok(result);
         }
         if let Some(footprint) = Footprint::of(&command) {
-            return Box::pin(self.begin_operation(command, footprint, weight, deadline)).await;
+            return Box::pin(self.begin_operation(command, footprint, requester)).await;
         }
         if command.is_expiry() {
-            return Box::pin(self.expire(command, weight, deadline)).await;
+            return Box::pin(self.expire(command, requester)).await;
         }
         if let Some(expiry) = self.expiry_before(&command) {
-            Box::pin(self.expire(expiry, weight, deadline)).await?;
+            Box::pin(self.expire(expiry, requester)).await?;
         }
-        self.propose_between_jobs(&command, weight, deadline).await
+        self.propose_between_jobs(&command, requester).await
     }
 
     /// Runs the first job of an operation after all conflicting operations. If these take long, the
@@ -193,24 +192,23 @@ impl ShardGroup {
         &self,
         mut command: Command,
         footprint: Footprint,
-        weight: u32,
-        deadline: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<CommandResult, ShardError> {
         let (place, now) = (self.0.queue.enter(&mut command, footprint), Instant::now());
-        let left = deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(now));
+        let left = requester.deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(now));
         let answer_at = now + CONFLICT_TIMEOUT.min(left / 2);
         let (tenant, mut is_confirmed) = (command.tenant.as_str(), false);
         let result = loop {
             let obstacle = self.obstacle(&command, &place).map_err(|it| self.state_error(it))?;
             match obstacle {
                 None => {
-                    let result = self.0.jobs.run(&command, weight, deadline).await?;
+                    let result = self.0.jobs.run(&command, requester).await?;
                     if !is_postponed(&result) {
                         break result;
                     }
                 }
                 Some(obstacle) if Instant::now() < answer_at => {
-                    timeline::enter(Phase::Job);
+                    requester.enter(Phase::Job);
                     let ended = self.wait_for(tenant, obstacle);
                     // After a timeout, the obstacle is found again.
                     let _ = tokio::time::timeout_at(answer_at.into(), ended).await;
@@ -290,19 +288,18 @@ impl ShardGroup {
     async fn propose_between_jobs(
         &self,
         command: &Command,
-        weight: u32,
-        deadline: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<CommandResult, ShardError> {
         let (jobs, mut ticket) = (&self.0.jobs, None);
         loop {
             let result = if command.begins_job {
-                Box::pin(jobs.run(command, weight, deadline)).await?
+                Box::pin(jobs.run(command, requester)).await?
             } else {
                 let may_disturb = self.0.reader.jobs().has_any(&command.tenant)
                     && self.0.core.is_leader()
-                    && Box::pin(jobs.wait_to_propose(command, &mut ticket)).await?;
+                    && Box::pin(jobs.wait_to_propose(command, &mut ticket, requester)).await?;
                 let command = Command { may_disturb, ..command.clone() };
-                self.0.proposer.propose(command, weight, deadline).await?
+                self.0.proposer.propose(command, requester).await?
             };
             if !is_postponed(&result) {
                 return self.finish(result);
@@ -315,8 +312,7 @@ impl ShardGroup {
     async fn expire(
         &self,
         mut command: Command,
-        weight: u32,
-        deadline: Option<Instant>,
+        requester: Requester<'_>,
     ) -> Result<CommandResult, ShardError> {
         if let CommandKind::Ops(list) = &mut command.kind {
             list.ops.retain(|op| !self.0.jobs.awaits_renewal(&command.tenant, op));
@@ -325,10 +321,10 @@ impl ShardGroup {
             return Ok(CommandResult::default());
         }
         if command.begins_job {
-            return self.propose_between_jobs(&command, weight, deadline).await;
+            return self.propose_between_jobs(&command, requester).await;
         }
         command.may_disturb = true;
-        let result = self.0.proposer.propose(command, weight, deadline).await?;
+        let result = self.0.proposer.propose(command, requester).await?;
         self.finish(result)
     }
 
@@ -388,23 +384,31 @@ impl ShardGroup {
         self.0.proposer.transfer_leadership(self.0.jobs.pause(), to, urgency).await
     }
 
-    /// Reads scrolls of a tenant with this `weight`. Waits for the read barrier first, unless the
-    /// request allows stale results.
+    /// Reads a tenant's scrolls. Waits for the read barrier first, unless the request allows stale
+    /// results.
     ///
     /// # Errors
     /// As [`GroupCore::read_barrier`]; [`ShardError::Invalid`] for a malformed request;
     /// [`ShardError::Overloaded`] if the tenant has too many reads waiting.
-    pub async fn read(&self, request: &ReadRequest, weight: u32) -> Result<ReadReply, ShardError> {
-        self.barrier(request).await?;
-        self.read_after_barrier(request, weight).await
+    pub async fn read(
+        &self,
+        request: &ReadRequest,
+        requester: Requester<'_>,
+    ) -> Result<ReadReply, ShardError> {
+        self.barrier(request, requester).await?;
+        self.read_after_barrier(request, requester).await
     }
 
     /// The first half of [`ShardGroup::read`].
-    pub async fn barrier(&self, request: &ReadRequest) -> Result<(), ShardError> {
+    pub async fn barrier(
+        &self,
+        request: &ReadRequest,
+        requester: Requester<'_>,
+    ) -> Result<(), ShardError> {
         if request.stale {
             return Ok(());
         }
-        timeline::enter(Phase::Confirmation);
+        requester.enter(Phase::Confirmation);
         self.0.core.scoped_read_barrier(&request.tenant, request.confirmation.as_ref()).await
     }
 
@@ -412,29 +416,29 @@ impl ShardGroup {
     pub async fn read_after_barrier(
         &self,
         request: &ReadRequest,
-        weight: u32,
+        requester: Requester<'_>,
     ) -> Result<ReadReply, ShardError> {
         if let Some(Kind::Changes(list)) = &request.kind
             && list.wait_ms > 0
         {
             let wait = Duration::from_millis(list.wait_ms.into());
-            return Box::pin(self.read_changes(request.clone(), weight, wait)).await;
+            return Box::pin(self.read_changes(request.clone(), requester, wait)).await;
         }
-        self.read_whole(request, weight).await
+        self.read_whole(request, requester).await
     }
 
     /// Reads a state that has all changes of each job, or none.
     async fn read_whole(
         &self,
         request: &ReadRequest,
-        weight: u32,
+        requester: Requester<'_>,
     ) -> Result<ReadReply, ShardError> {
         let (open, mut ticket) = (self.0.reader.jobs(), None);
         loop {
             let epoch = open.epoch();
             if !self.0.jobs.hides(request, epoch) {
-                timeline::enter(Phase::Read);
-                let reply = self.0.reads.read(request, weight).await;
+                requester.enter(Phase::Read);
+                let reply = self.0.reads.read(request, requester.weight).await;
                 if open.was_visible(request, epoch) {
                     return reply;
                 }
@@ -443,7 +447,7 @@ impl ShardGroup {
             if ticket.is_some() && !self.0.core.is_leader() {
                 return Err(ShardError::unavailable("the scrolls change during each attempt"));
             }
-            Box::pin(self.0.jobs.wait_to_read(request, &mut ticket)).await?;
+            Box::pin(self.0.jobs.wait_to_read(request, &mut ticket, requester)).await?;
         }
     }
 
@@ -461,7 +465,7 @@ impl ShardGroup {
     async fn read_changes(
         &self,
         mut request: ReadRequest,
-        weight: u32,
+        requester: Requester<'_>,
         wait: Duration,
     ) -> Result<ReadReply, ShardError> {
         /// Interval at which a waiting read checks whether this replica still leads.
@@ -477,7 +481,7 @@ impl ShardGroup {
         loop {
             let mut notified = std::pin::pin!(waiter.notified());
             notified.as_mut().enable();
-            let reply = self.read_whole(&request, weight).await?;
+            let reply = self.read_whole(&request, requester).await?;
             let Some(read_reply::Kind::Changes(changes)) = &reply.kind else { return Ok(reply) };
             let is_complete = changes.complete_to >= changes.revision;
             if !changes.changes.is_empty() || changes.too_old || !is_complete {
@@ -491,7 +495,7 @@ impl ShardGroup {
                 // None of the examined changes matches the request, so continue after them.
                 list.after = changes.complete_to;
             }
-            timeline::enter(Phase::Other);
+            requester.enter(Phase::Other);
             loop {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
@@ -521,7 +525,7 @@ impl ShardGroup {
             return Ok(false);
         }
         let command = Command::upkeep("", CommandKind::PrepareChanges);
-        self.propose(command, 1, None).await.map(|_| true)
+        self.propose(command, Requester::BACKGROUND).await.map(|_| true)
     }
 
     /// Reads the applied state without a barrier.
