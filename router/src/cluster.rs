@@ -10,7 +10,7 @@ use ranch_api::operations::TenantOperation;
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, ShardError, hex};
 
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 use crate::http::date;
 use crate::notes::range_report;
 

@@ -6,7 +6,7 @@ pub(crate) mod schema;
 use utoipa::ToSchema;
 
 use crate::describe::schema::Derived;
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 
 /// The parameters, body and responses of an endpoint.
 pub struct Description {

@@ -8,7 +8,7 @@
 //! - a write succeeds only if its shard says so, and is retried under one request id, so that it is
 //!   applied once;
 //! - all memory is charged to a tenant's share of one budget;
-//! - the status and the message of every error come from one table, [`error`].
+//! - the status and the message of every error come from one table, that of [`ApiError`].
 //!
 //! Each of these layers imports only those after it:
 //!
@@ -41,7 +41,7 @@ mod server;
 mod truncate;
 
 pub use cluster::thefts::readmission_message;
-pub use forwarding::error;
+pub use forwarding::ApiError;
 pub use http::https::{Https, HttpsFiles};
 // Public for tests with the state machine.
 #[doc(hidden)]

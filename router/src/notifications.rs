@@ -28,7 +28,7 @@ use self::settings::Settings;
 use self::webhook::WebhookError;
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{backup, node_subject};
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
 use crate::http::date;
 use crate::truncate::truncate;

@@ -23,7 +23,7 @@ use crate::describe::{
     Description, IDEMPOTENCY_KEY, OBJECT, Parameter, ParameterLocation, Reply, SCROLL,
     TEXT_OR_JSON, header, reply,
 };
-use crate::forwarding::error::Problem;
+use crate::forwarding::Problem;
 use crate::front::admin::tenants::show::TenantInfo;
 use crate::http::response::{self, JSON, Response};
 use crate::paths::BASE;

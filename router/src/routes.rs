@@ -13,7 +13,7 @@ use http::Method;
 use ranch_proto::schema::CallMethod;
 
 use crate::describe::Description;
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 use crate::forwarding::request::params::{self, Query};
 use crate::metrics::RouteLabel;
 

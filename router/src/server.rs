@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::monitor::Monitor;
 use crate::dispatch::Router;
+use crate::forwarding::App;
 use crate::forwarding::accounting::call_accounting;
-use crate::forwarding::app::App;
 use crate::forwarding::auth::confirmations;
 use crate::http::client_timeouts::Timeouts;
 use crate::http::connection::{Protocol, slow_head_response};

@@ -25,7 +25,7 @@ use utoipa::ToSchema;
 
 pub use service::TenantsFile;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 
 /// The result of a synchronisation with the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]

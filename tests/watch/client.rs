@@ -7,8 +7,8 @@ use futures_util::FutureExt as _;
 use ranch_proto::schema::{ListChanges, ScopeRule};
 use ranch_proto::scope::Scope;
 use ranch_proto::{Coordinate, Pattern};
+use ranch_router::ApiError;
 use ranch_router::change_feeds::{Filter, Position, SharedChange, Subscription, Window};
-use ranch_router::error::ApiError;
 
 use crate::tenant::{PHEXT, State, Tenant};
 

@@ -10,7 +10,7 @@ use ranch_proto::GroupId;
 
 use super::shared_query::SharedQuery;
 use super::{clocks, gather};
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 use crate::tenants_file::TenantsFile;
 
 pub struct Monitor {

@@ -13,12 +13,12 @@ use ranch_proto::shards::{AnyShards, LeaderTable};
 use ranch_proto::{Directory, GroupId, NodeId, ShardError, Shards};
 use tokio::sync::watch;
 
+use crate::forwarding::ApiError;
 use crate::forwarding::accounting::budget::{Budget, Resources};
 use crate::forwarding::accounting::key_commands::KeyCommands;
 use crate::forwarding::accounting::pending_calls::PendingCalls;
 use crate::forwarding::auth::confirmations::Confirmations;
 use crate::forwarding::auth::tokens::Issuer;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{DIRECTORY_TIMEOUT, Forward, ForwardError};
 use crate::forwarding::request::context::RequestContext;
 use crate::http::cors::{Cors, OriginError};

@@ -17,7 +17,7 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Freshness;
 use ranch_proto::schema::{KeyRecord, Profile, Role, TenantRecord};
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 use crate::forwarding::forward::{ForwardError, RequestKey, TenantLocation};
 use crate::http::date;
 

@@ -12,8 +12,7 @@ use ranch_proto::parts::{self, COMMAND_PARTS_MAX, PART_BYTES_MAX};
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use tokio::time::Instant;
 
-use crate::forwarding::app::App;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{App, ForwardError};
 
 /// Maximum size of a group, in bytes.
 pub const GROUP_BYTES_MAX: usize = 448 << 10;

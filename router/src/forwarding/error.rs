@@ -13,8 +13,8 @@ use ranch_proto::versions::SERVED_MIN;
 
 pub(crate) use render::Problem;
 
+use crate::forwarding::ForwardError;
 use crate::forwarding::accounting::budget::BudgetExhausted;
-use crate::forwarding::forward::ForwardError;
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

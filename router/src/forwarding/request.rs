@@ -2,7 +2,7 @@
 
 pub(crate) mod body;
 pub(crate) mod body_hash;
-pub(crate) mod call;
+pub(super) mod call;
 pub(crate) mod context;
 pub(crate) mod hash;
 pub(crate) mod params;

@@ -5,7 +5,7 @@ use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{KeyRecord, Role, TenantRecord};
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 use crate::http::date;
 
 /// A key as the meta group stores it. Its id is derived from the hash, which reveals nothing.

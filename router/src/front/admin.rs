@@ -20,8 +20,7 @@ use ranch_api::admin::{ClusterResponse, Task};
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{handover, node_statuses};
 use crate::describe::{self, Description, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 
 pub async fn status(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiError> {

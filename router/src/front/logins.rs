@@ -6,10 +6,9 @@ use ranch_api::logins::{self, KeyProof, ListedMachine, RouterList};
 use ranch_net::tls::Certificate;
 
 use crate::describe::{Description, FLAG, STRING, json, query};
-use crate::forwarding::app::App;
 use crate::forwarding::auth::{self, confirmations};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::params::Query;
+use crate::forwarding::{ApiError, App};
 use crate::http::response::{self, Response};
 
 pub async fn routers(

@@ -31,10 +31,9 @@ use tokio::sync::Semaphore;
 
 use crate::forwarding::auth;
 use crate::forwarding::auth::tokens::Issuer;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 use crate::paths::MCP;
@@ -181,7 +180,8 @@ impl Server {
         }
         let request_id = RequestId::random_bytes();
         let result = call
-            .forward()
+            .app
+            .forward
             .meta(MetaCommand { request_id, action: Some(action), ..<_>::default() })
             .await?;
         let (status, epoch) = (result.status(), result.epoch);

@@ -29,10 +29,8 @@ use crate::describe::{
     AT, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
     IF_UNMODIFIED_SINCE, P, S, SCROLL, STALE, query, reply, text, text_or_json,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::path_argument;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::front::rest::ranges::{
     CONTINUES, DRY_RUN, ONLY_OPERATION, PROGRESS, RECURSIVE, SKIP_LOST, UNTIL,
 };

@@ -13,9 +13,7 @@ use crate::describe::{
     self, C, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, P, Parameter, S, SCROLL, STALE,
     query, text,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::negotiate;
 use crate::http::response::{self, Response};

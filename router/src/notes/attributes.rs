@@ -6,8 +6,7 @@ use std::ops::RangeInclusive;
 use ranch_proto::schema::Attributes;
 
 use crate::describe::{FLAG, Parameter, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 
 /// The years 1 to 9999, which the dates of all clients can represent, in milliseconds.
 const MTIMES_MS: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;

@@ -8,10 +8,8 @@ use ranch_proto::Directory;
 use ranch_proto::schema::{self, Difference, KeyRecord};
 
 use crate::describe::{Parameter, STRING, query};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::AGENT;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 
 pub const BY: Parameter = query(
     "by",

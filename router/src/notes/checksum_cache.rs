@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ranch_platform::tenant_cache::TenantCache;
 
-use crate::forwarding::auth::Caller;
+use crate::forwarding::Caller;
 
 /// Memory of the checksums of all tenants, in bytes. It suffices for about 6,000 phexts.
 const BYTES_MAX: usize = 4 << 20;

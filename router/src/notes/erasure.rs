@@ -3,9 +3,7 @@
 use ranch_proto::schema::{RangeOp, ScanScrolls};
 use ranch_proto::{Coordinate, Pattern};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::notes::pages::Pages;
 
 /// The path of a scroll, read as a pattern.

@@ -12,9 +12,8 @@ use ranch_proto::scope::{RULES_MAX, Scope};
 use ranch_proto::{Coordinate, Pattern};
 
 use crate::forwarding::auth::{Caller, scope};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::TenantLocation;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 
 /// Scrolls of each rule whose new addresses are checked.
 const CHECKED_MAX: u32 = 1_000;

@@ -3,8 +3,7 @@
 use http::header::{HeaderName, HeaderValue};
 
 use crate::describe::{self, Parameter, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::Response;
 
 /// Seconds until a scroll expires.

@@ -15,10 +15,8 @@ use tokio::time::Instant;
 
 use super::watcher::read_changes;
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::context::RequestContext;
+use crate::forwarding::{App, Caller, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::notes::change_feeds::{ChangeFeeds, Delivery, Window};
 

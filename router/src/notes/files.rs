@@ -15,10 +15,7 @@ use ranch_proto::sizes::PIECE_BYTES;
 use ranch_proto::{Coordinate, ScrollType, media_type};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::http::response::Response;
 use crate::notes::followed::FollowedVersion;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ranch_proto::schema::{ChangesReply, ListChanges, Scroll, read_reply, read_request};
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::notes::source::Source;
 
 /// Number of the latest revisions in which a moved scroll is searched.

@@ -14,11 +14,8 @@ use ranch_proto::schema::{
     get_version::At, read_reply, read_request,
 };
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::Query;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::notes::scrolls::ScrollAddress;
 use crate::notes::source::Source;

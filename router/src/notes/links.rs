@@ -25,9 +25,7 @@ use tokio::time::Instant;
 
 use self::plan::{Entry, NOTE_BYTES_MAX, Plan};
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::notes::pages::decode;
 use crate::notes::source::Source;
 

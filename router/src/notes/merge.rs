@@ -17,11 +17,8 @@ use super::preconditions::{Alternatives, NO_REVISION};
 use super::scrolls::{self, ScrollAddress};
 use super::{attributes, history};
 use crate::describe::{NUMBER, Parameter, query};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::hash::hash;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::body::Incoming;
 use crate::http::response::Response;
 

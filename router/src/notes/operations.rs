@@ -7,9 +7,7 @@ use ranch_proto::Command;
 use ranch_proto::schema::{ListOperations, RangeProgress, ReadRequest, read_reply, read_request};
 use tokio::time::Instant;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::notes::scrolls;
 
 /// Pause before an operation that has not advanced is read again.
@@ -55,7 +53,7 @@ pub async fn cancel(
         return Ok(found);
     }
     let command = Command::cancel(&caller.tenant, id.clone());
-    let result = call.forward().command(caller.shard, command).await?;
+    let result = call.app.forward.command(caller.shard, command).await?;
     scrolls::check(result.results.first().ok_or(ApiError::InvalidReply)?)?;
     match result.range {
         Some(progress) => Ok(Some(*progress)),

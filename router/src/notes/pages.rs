@@ -10,12 +10,8 @@ use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll, TenantRecord, read_reply, read_request};
 use ranch_proto::sizes::{SCROLL_MAX, parts_of};
 
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, App, Call, Caller, ForwardError};
 use crate::http::response::{self, Response};
 use crate::notes::source::Source;
 

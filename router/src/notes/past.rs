@@ -12,11 +12,8 @@ use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{Difference, ListChanges, ResolveMoment, read_reply, read_request};
 
 use crate::describe::{Parameter, query};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::Query;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::notes::scrolls;
 use crate::notes::source::Source;

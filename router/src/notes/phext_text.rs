@@ -5,7 +5,7 @@ use ranch_proto::Coordinate;
 use ranch_proto::phext::DELIMITERS;
 use ranch_proto::schema::Scroll;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::notes::pages::{self};
 
 /// Bytes of a chunk, except the last.

@@ -7,7 +7,7 @@ use ranch_proto::sizes::SCROLL_COST;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::http::date;
 use crate::notes::scroll_counts;
 use crate::notes::source::Source;

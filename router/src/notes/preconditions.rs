@@ -12,9 +12,7 @@ use http::header::{
     IF_UNMODIFIED_SINCE,
 };
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::date;
 use crate::http::entity_tag::EntityTag;
 use crate::notes::history;

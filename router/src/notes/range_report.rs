@@ -13,8 +13,7 @@ use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{Difference, Erasure, RangeOp, RangeProgress};
 
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, ForwardError};
 use crate::http::date;
 use crate::notes::past::{self, printed};
 use crate::notes::{authors, links};

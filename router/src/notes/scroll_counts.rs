@@ -10,8 +10,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 
+use crate::forwarding::ForwardError;
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::forward::ForwardError;
 use crate::notes::source::Source;
 
 /// Memory of a count and of its copies in a response, besides its names, in bytes.

@@ -14,13 +14,10 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{Command, Coordinate, RequestId, ScrollType};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::hash::hash;
 use crate::forwarding::request::params::Query;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
@@ -363,7 +360,7 @@ pub async fn apply(
     let mut first_refusal = None;
     loop {
         let again = (alternatives != Alternatives::None).then(|| Box::new(command.clone()));
-        let results = call.forward().command(caller.shard, command).await?.results;
+        let results = call.app.forward.command(caller.shard, command).await?.results;
         let [result] = <[OpResult; 1]>::try_from(results).map_err(|_| ApiError::InvalidReply)?;
         let is_refused = result.status() == OpStatus::OpPreconditionFailed;
         let Some(again) = again.filter(|_| is_refused && accepts(result.revision)) else {

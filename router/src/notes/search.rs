@@ -14,10 +14,7 @@ use ranch_search::{
 };
 
 use crate::forwarding::accounting::call_accounting;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::notes::source::Source;
 
 /// Maximum time of a search.

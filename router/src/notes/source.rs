@@ -13,11 +13,8 @@ use ranch_proto::schema::{
 use ranch_proto::sizes::{PIECE_BYTES, SCROLL_MAX};
 
 use crate::forwarding::accounting::budget::Budget;
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, ReadSeries, TenantLocation};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, App, Call, Caller};
 use crate::http::SMALL_BYTES;
 use crate::notes::scrolls;
 

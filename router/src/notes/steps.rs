@@ -25,10 +25,9 @@ use ranch_proto::{Command, Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
 use crate::forwarding::auth::{Caller, audit};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, waits_for_conflict};
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::hash::hash;
+use crate::forwarding::{ApiError, Call};
 use crate::notes::erasure::OtherReading;
 use crate::notes::links::{self, LinkPlanner};
 use crate::notes::source::Source;
@@ -297,7 +296,7 @@ impl Operation {
             (probe.kind, probe.from) = (Kind::Delete.into(), other.pattern.to_wire());
         }
         let command = Command::range(&caller.tenant, probe, idempotency.clone());
-        let progress = match Box::pin(call.forward().command(caller.shard, command)).await {
+        let progress = match Box::pin(call.app.forward.command(caller.shard, command)).await {
             Ok(result) => *result.range.ok_or(refusal)?,
             // Earlier attempts get these errors too. After any other, one of them may still run.
             Err(ForwardError::Invalid | ForwardError::OutOfScope) => return Err(refusal),
@@ -488,7 +487,7 @@ impl Operation {
     ) -> Result<RangeProgress, ApiError> {
         let op = RangeOp { limit: self.op.limit_after(State::Unspecified), ..self.op.clone() };
         let command = Command::range(&caller.tenant, op, idempotency.clone());
-        let result = call.forward().command(caller.shard, command).await?;
+        let result = call.app.forward.command(caller.shard, command).await?;
         let first = result.results.first().ok_or(ApiError::InvalidReply)?;
         let is_reversed = self.op.until.is_some_and(|until| until < self.op.at);
         if is_reversed && first.status() == OpStatus::OpInvalid {

@@ -24,12 +24,9 @@ use ranch_platform::window::Window;
 use ranch_proto::schema::{self, AddParts, ByteRange, OpStatus, Part, UploadedContents};
 use ranch_proto::sizes::PIECE_BYTES;
 
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
 use crate::forwarding::cutting::{self, GROUP_BYTES_MAX};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::UploadId;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, App, Call, Caller};
 use crate::notes::Notes;
 use crate::notes::files::Download;
 use crate::notes::scrolls::{self, ScrollAddress};
@@ -111,7 +108,7 @@ impl<'a> Upload<'a> {
     ) -> Result<Self, ApiError> {
         let first = AddParts { length, replaced_bytes: length, ..AddParts::default() };
         let id = UploadId::random(caller.shard, &caller.tenant);
-        let state = begin::state_of(call.forward().add_parts(&id, first).await?)?;
+        let state = begin::state_of(call.app.forward.add_parts(&id, first).await?)?;
         Ok(Self::new(call, notes, id, state, false))
     }
 

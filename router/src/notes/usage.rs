@@ -2,10 +2,8 @@
 
 use ranch_api::usage::{TenantStorage, TenantUsage};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::TenantLocation;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::date;
 
 /// Reads the usage of the caller's tenant. A key with a scope gets no sizes, because they would

@@ -13,11 +13,7 @@ use tokio::time::Instant;
 
 use super::feed_reader::follow;
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, App, Call, Caller, ForwardError};
 use crate::notes::Notes;
 use crate::notes::change_feeds::{
     ChangeFeeds, Cursor, Feed, FeedKey, Filter, Position, Prefix, Recent, SharedChange,

@@ -8,8 +8,7 @@ use ranch_api::admin::{HOLD_S_DEFAULT, HOLD_S_MAX, NotificationSettings, Webhook
 use super::format::{Origin, render};
 use super::notifier::Message;
 use super::webhook::{Webhook, WebhookError};
-use crate::forwarding::app::App;
-use crate::forwarding::error::ApiError;
+use crate::forwarding::{ApiError, App};
 
 pub struct Settings {
     pub webhook: Webhook,

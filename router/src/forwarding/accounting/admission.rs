@@ -7,10 +7,9 @@ use http::request::Parts;
 use http_body::Body as _;
 use ranch_platform::shares::{Owner, Share};
 
-use crate::forwarding::app::App;
 use crate::forwarding::auth::Identity;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, RequestKey};
+use crate::forwarding::{ApiError, App};
 use crate::http::body::Incoming;
 use crate::http::connection::{BUFFER_MAX, STREAM_WINDOW};
 use crate::http::connection_limit::Slot;

@@ -17,7 +17,7 @@ use ranch_platform::shares::{Owner, Share, Shares};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::forwarding::request::context::RequestContext;
 use crate::http::SMALL_BYTES;
 use crate::http::stalls::Stalls;

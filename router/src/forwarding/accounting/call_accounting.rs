@@ -10,10 +10,7 @@ use std::time::Duration;
 use ranch_proto::schema::{CallMethod, RecordCall};
 
 use crate::forwarding::accounting::call_token::State;
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, App, Caller, ForwardError};
 use crate::http::response::Response;
 
 /// Interval at which pending calls are sent.

@@ -7,7 +7,7 @@ use ranch_placement::tenant_loads_of;
 use ranch_proto::schema::TenantLoads;
 use ranch_proto::{NodeId, Shards};
 
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 
 /// The counters of all processes at one moment, without those of purged tenants.
 #[derive(Debug, Default)]

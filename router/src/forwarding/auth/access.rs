@@ -12,10 +12,9 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use ranch_proto::Shards;
 
-use crate::forwarding::app::App;
 use crate::forwarding::auth::{self, Caller, Identity, confirmations};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, RequestKey};
+use crate::forwarding::{ApiError, App};
 use crate::http::date;
 use crate::http::response::{self, BodyError, EVENTS, Response, TEXT};
 

@@ -7,8 +7,8 @@ use http::HeaderMap;
 use ranch_proto::hex;
 use ranch_proto::schema::{KeyRecord, MetaResult, meta_command::Action, record::Entity};
 
+use crate::forwarding::Call;
 use crate::forwarding::auth;
-use crate::forwarding::request::call::Call;
 
 /// The log target of these lines.
 const TARGET: &str = "audit";

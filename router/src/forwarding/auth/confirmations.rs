@@ -9,7 +9,7 @@ use ranch_proto::GroupId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
 
 /// Minimum time between the starts of two rounds.

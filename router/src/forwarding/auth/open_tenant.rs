@@ -8,9 +8,8 @@
 use http::header::{HeaderName, ORIGIN, REFERER};
 use http::request::Parts;
 
-use crate::forwarding::app::App;
 use crate::forwarding::auth::{self, Identity};
-use crate::forwarding::error::ApiError;
+use crate::forwarding::{ApiError, App};
 use crate::http::connection::Peer;
 use crate::http::loopback;
 

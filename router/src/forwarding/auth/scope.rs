@@ -8,7 +8,7 @@ use ranch_proto::schema::{self, scope_rule::Access};
 use ranch_proto::scope::RULES_MAX;
 use serde::Deserialize as _;
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 
 /// Validates the scope of a new key.
 pub fn parse(rules: &[ScopeRule], role: KeyRole) -> Result<Vec<schema::ScopeRule>, ApiError> {

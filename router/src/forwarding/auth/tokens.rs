@@ -17,10 +17,9 @@ use ranch_proto::Directory;
 use ranch_proto::api_key::{self, KeyHash};
 use ranch_proto::grant::ValidGrant;
 
-use crate::forwarding::app::App;
 use crate::forwarding::auth::{self, Identity};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
+use crate::forwarding::{ApiError, App};
 use crate::http::date;
 use crate::paths::MCP;
 

@@ -7,8 +7,7 @@ use ranch_proto::child_key::ChildKeyError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, ForwardError};
 use crate::http::negotiate;
 use crate::http::response::{self, Response};
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};

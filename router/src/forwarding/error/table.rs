@@ -4,8 +4,7 @@ use http::StatusCode;
 use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::phext::PhextNameError;
 
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, ForwardError};
 
 /// Status, name in the `type` of a problem document, and the field at fault.
 pub(super) type Row = (StatusCode, &'static str, Option<&'static str>);

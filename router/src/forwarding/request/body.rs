@@ -15,10 +15,8 @@ use ranch_platform::shares::{Owner, Share};
 
 use self::gzip::Gzip;
 use crate::forwarding::accounting::call_accounting;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body_hash;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 use crate::http::stalls::Client;

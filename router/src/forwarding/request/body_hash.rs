@@ -8,10 +8,9 @@ use http::header::{HeaderName, HeaderValue};
 use ranch_platform::shares::Owner;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body::Received;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::Response;
 
 /// The XXH3-128 of a body in hexadecimal. In a download, it covers the whole version.

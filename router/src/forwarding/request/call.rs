@@ -4,12 +4,9 @@ use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, Method};
 use ranch_proto::retry_key::RetryKey;
-use ranch_proto::shards::AnyShards;
 
-use crate::forwarding::app::App;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::Forward;
 use crate::forwarding::request::params::Query;
+use crate::forwarding::{ApiError, App};
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const ATTEMPT: HeaderName = HeaderName::from_static("x-ranch-attempt");
@@ -30,9 +27,9 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// Sends this request's changes, unless its client may have given up on them.
-    pub fn forward(&self) -> &'a Forward<AnyShards> {
-        &self.app.forward
+    /// The header `X-Ranch-Attempt`, or 0 without it. `None` if it is malformed.
+    pub fn attempt_number(headers: &HeaderMap) -> Option<u64> {
+        headers.get(ATTEMPT).map_or(Some(0), |it| it.to_str().ok()?.parse().ok())
     }
 
     /// The header `Idempotency-Key`.
@@ -42,14 +39,9 @@ impl<'a> Call<'a> {
             let (field, expected) = ("Idempotency-Key", "1 to 255 characters");
             return Err(ApiError::BadParameter { field, expected });
         }
-        if key.is_some() && attempt_number(self.headers).is_none() {
+        if key.is_some() && Self::attempt_number(self.headers).is_none() {
             return Err(ApiError::BadParameter { field: "X-Ranch-Attempt", expected: "a number" });
         }
         Ok(key)
     }
-}
-
-/// The header `X-Ranch-Attempt`, or 0 without it. `None` if it is malformed.
-pub fn attempt_number(headers: &HeaderMap) -> Option<u64> {
-    headers.get(ATTEMPT).map_or(Some(0), |it| it.to_str().ok()?.parse().ok())
 }

@@ -1,6 +1,6 @@
 //! What the parts of the router must know about the request for which they work.
 //!
-//! The dispatcher makes an [`App`](crate::forwarding::app::App) with a new context for each
+//! The dispatcher makes an [`App`](crate::forwarding::App) with a new context for each
 //! request, and handlers have no other. So an endpoint cannot forget to pass the context on. The
 //! default context is that of the router's own work: it is not traced, counted or charged.
 

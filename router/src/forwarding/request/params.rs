@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 
 /// The pairs of a query, decoded. Without escapes nothing is copied.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, Write};
 use bytes::Bytes;
 use ranch_platform::host;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 
 /// Bytes read from the file at once.
 const PIECE: usize = 256 << 10;

@@ -14,7 +14,7 @@ use ranch_proto::timeline::{Phase, Timeline};
 use ranch_proto::{NodeId, ShardError};
 use tracing::{Instrument as _, Level, Span, field};
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 use crate::forwarding::request::context::RequestContext;
 use crate::http::response::{EVENTS, Pieces, Response};
 

@@ -20,7 +20,7 @@ use http::{HeaderMap, Method, StatusCode, Version};
 use ranch_compression::{Encoder, compress, looks_compressible};
 use ranch_platform::shares::{Owner, Share};
 
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 use crate::forwarding::auth::audit;
 use crate::http::connection::Peer;
 use crate::http::loopback;

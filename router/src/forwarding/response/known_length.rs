@@ -8,9 +8,8 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use ranch_platform::shares::Owner;
 
 use crate::forwarding::accounting::budget::Budget;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::spool::Spool;
+use crate::forwarding::{ApiError, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::http::response::{JSON, Pieces, Response, ResponseBody, TEXT};
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use http::HeaderValue;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::http::response::{self, BodyError, Pieces, Response};
 
 /// Size up to which texts are copied into an output at once, in bytes.

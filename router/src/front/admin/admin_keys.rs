@@ -9,8 +9,7 @@ use ranch_api::keys::{
 use ranch_proto::schema::Role;
 
 use crate::describe::{Description, Parameter, STRING, argument, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::{input, keys};
 use crate::http::response::{self, Response};
 

@@ -26,10 +26,8 @@ use crate::describe::{
     BINARY, BINARY_BODY, Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json,
     query, reply,
 };
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::path_argument;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::notes::source::PARTS_IN_FLIGHT_MAX;

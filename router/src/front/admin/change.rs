@@ -12,9 +12,8 @@ use ranch_proto::{Directory, RequestId};
 
 use crate::forwarding::auth;
 use crate::forwarding::auth::audit::{self, Details};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::DIRECTORY_TIMEOUT;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 
 pub struct Change<'a> {
     /// The action, or why the cluster's present state forbids it.
@@ -79,7 +78,7 @@ pub async fn change_directory(
     let details = action.as_ref().map_or_default(Details::of);
     let idempotency = call.retry_key.map(|key| key.to_wire(secret.as_deref()));
     let command = MetaCommand { request_id: RequestId::random_bytes(), action, idempotency, force };
-    let result = call.forward().meta(command).await?;
+    let result = call.app.forward.meta(command).await?;
     match (result.status(), objection) {
         (MetaStatus::MetaKeyReused, _) => return Err(ApiError::KeyReused),
         (MetaStatus::MetaOk, _) => {}

@@ -12,9 +12,7 @@ use ranch_proto::schema::MetaStatus;
 use ranch_proto::{Directory, NodeId};
 
 use crate::cluster::catch_up::mib;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::front::admin::change::{Change, change_directory};
 
 async fn propose(

@@ -19,10 +19,8 @@ use ranch_proto::{GroupId, NodeId};
 use serde::Deserialize;
 
 use crate::describe::{Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::path_argument;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::front::admin::change::{Change, change_directory};
 use crate::front::admin::tenants::{audit, input};
 use crate::http::response::{self, Response};
@@ -124,7 +122,7 @@ pub async fn transfer(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Respons
         (None, None) => None,
     };
     let to = named.map(|name| find_node(call, &name)).transpose()?;
-    let reply = call.forward().transfer_leadership(GroupId(shard), to).await?;
+    let reply = call.app.forward.transfer_leadership(GroupId(shard), to).await?;
     if !reply.refused.is_empty() {
         return Err(ApiError::NotNow { reason: reply.refused });
     }

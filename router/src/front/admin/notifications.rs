@@ -8,8 +8,7 @@ use ranch_proto::secret_setting::NOTIFICATIONS;
 
 use super::secrets;
 use crate::describe::{Description, Reply, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
 use crate::notifications::known_ledger;

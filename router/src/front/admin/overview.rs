@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use crate::cluster::monitor::Monitor;
 use crate::cluster::node_statuses;
 use crate::describe::{Description, json};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::Call;
 use crate::http::response::{self, Response};
 
 /// Lets clients distinguish the counters of several routers behind one address, and detect a

@@ -5,7 +5,7 @@ use http::StatusCode;
 
 use crate::cluster::monitor::Monitor;
 use crate::describe::{Description, json};
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 use crate::http::response::{self, Response};
 use crate::tenants_file::{Summary, TenantsFileError};
 

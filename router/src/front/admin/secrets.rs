@@ -9,8 +9,7 @@ use ranch_proto::secret_setting::{HTTPS_CA_SETTING, is_valid_name};
 
 use super::lifecycle::propose;
 use crate::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
 

@@ -21,10 +21,8 @@ use utoipa::ToSchema;
 
 use crate::describe::{Parameter, STRING, argument};
 use crate::forwarding::auth::audit::{self, Details};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::tenant_records::check_zone;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::front::admin::change::{Change, change_directory};
 
 pub const TENANT_ID: Parameter = argument("id", STRING, "The tenant's id.");

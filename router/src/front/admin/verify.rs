@@ -14,8 +14,7 @@ use ranch_proto::schema::{ReplicaHash, VerifyResult, verify_result};
 use ranch_proto::{GroupId, ReplicaId, hex};
 
 use crate::describe::{Description, NUMBER, Parameter, json, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::date;
 use crate::http::response::{self, Response};
 

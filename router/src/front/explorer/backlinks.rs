@@ -3,9 +3,7 @@
 use http::StatusCode;
 
 use crate::describe::{C, Description, P, json};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, Response};
 use crate::notes::links::backlinks::Backlinks;
 use crate::notes::scrolls::ScrollAddress;

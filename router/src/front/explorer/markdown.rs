@@ -6,10 +6,8 @@ use ranch_markdown::{Complexity, tree};
 
 use crate::describe::{self, Description, SCROLL, reply};
 use crate::forwarding::accounting::call_accounting;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body::{self, BodyLimit, Received};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
 use crate::notes::line_ends::with_line_feeds;

@@ -20,10 +20,7 @@ use tokio::time::Instant;
 
 use super::protocol::Era;
 use super::resources;
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, App, Call, Caller};
 use crate::http::response::{self, BodyError, EVENTS, Response};
 use crate::notes::Notes;
 use crate::notes::change_feeds::Prefix;

@@ -25,11 +25,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::auth::Caller;
 use crate::forwarding::auth::scope;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::notes::Notes;
 use crate::notes::scrolls::ScrollAddress;
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};

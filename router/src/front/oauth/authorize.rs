@@ -24,10 +24,8 @@ use super::{READ, Server, WRITE, sha256};
 use crate::forwarding::auth::audit;
 use crate::forwarding::auth::confirmations;
 use crate::forwarding::auth::tokens::{Purpose, Token};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::tenant_records::key_record;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::http::date;
 use crate::http::response::{self, Response};
 

@@ -14,8 +14,8 @@ use serde_json::json;
 use super::documents::Host;
 use super::error::OauthError;
 use super::{GRANT_TYPES, NO_SECRET, Server};
+use crate::forwarding::Call;
 use crate::forwarding::auth::tokens::{Purpose, Seal};
-use crate::forwarding::request::call::Call;
 use crate::http::response::{self, Response};
 
 /// Maximum length of the name of a client, in characters.

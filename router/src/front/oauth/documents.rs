@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::INPUT_BYTES_MAX;
 use super::clients::{Client, Metadata};
 use super::error::OauthError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 
 /// Maximum time for fetching a document.
 const TIMEOUT: Duration = Duration::from_secs(5);

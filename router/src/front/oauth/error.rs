@@ -5,8 +5,7 @@ use http::header::{HeaderValue, RETRY_AFTER};
 use ranch_proto::grant::GrantError;
 use serde_json::json;
 
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, ForwardError};
 use crate::http::response::{self, Response};
 
 /// No message repeats the input of a request, so nobody can put their own text on the page.

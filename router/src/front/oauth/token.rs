@@ -13,8 +13,7 @@ use super::params::Params;
 use super::{READ, Server, WRITE, sha256};
 use crate::forwarding::auth::audit;
 use crate::forwarding::auth::tokens::{Purpose, Seal, Token};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::date;
 use crate::http::response::{self, Response};
 

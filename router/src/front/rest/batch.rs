@@ -16,12 +16,10 @@ use ranch_proto::{Command, Coordinate, RequestId, media_type};
 
 use crate::describe::{Description, IDEMPOTENCY_KEY, P, STALE, json};
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, Permissions};
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::hash::hash;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 use crate::notes::files;

@@ -10,10 +10,7 @@ use ranch_proto::versions::Feature;
 use ranch_proto::{Pattern, ScrollType};
 
 use crate::describe::{Description, NUMBER, Parameter, Reply, STRING, argument, json, query};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::notes::authors::{self, BY};

@@ -15,10 +15,8 @@ use crate::describe::{
     self, AT, BINARY, Body, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_MODIFIED_SINCE,
     IF_NONE_MATCH, IF_UNMODIFIED_SINCE, P, S, STALE, header, query, reply, text,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::range::{self, Requested};

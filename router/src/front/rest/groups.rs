@@ -6,9 +6,7 @@ use ranch_proto::schema::CountScrolls;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, Response};
 use crate::notes::past::printed;
 use crate::notes::scroll_counts::{Counts, count};

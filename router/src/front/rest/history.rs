@@ -8,11 +8,9 @@ use ranch_proto::ScrollType;
 use ranch_proto::schema::{Attributes, op::Kind};
 
 use crate::describe::{AT, Description, NUMBER, P, json, query};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, text_of_upload};
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, JSON, Response};
 use crate::http::{SMALL_BYTES, date};
 use crate::notes::Notes;

@@ -6,8 +6,7 @@ use ranch_proto::{backup, hex};
 
 use crate::describe::{Description, json};
 use crate::forwarding::auth::{self, Caller};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::notes::authors;

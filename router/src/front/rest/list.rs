@@ -12,11 +12,8 @@ use crate::describe::{
     ACCEPT_JSON, Description, FLAG, NUMBER, P, Parameter, Reply, STALE, STRING, argument, query,
     text,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::front::rest::groups;
 use crate::http::response::{JSON, Response, TEXT};
 use crate::http::{date, negotiate};

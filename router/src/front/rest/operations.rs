@@ -9,9 +9,7 @@ use ranch_proto::hex;
 use ranch_proto::schema::RangeProgress;
 
 use crate::describe::{Description, NUMBER, Parameter, STRING, argument, json, query};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, Response};
 use crate::notes::{operations, range_report};
 

@@ -10,13 +10,9 @@ use ranch_proto::{hex, parts};
 use ring::digest::{SHA256, digest};
 
 use crate::describe::{AT, Description, P, json, query};
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
 use crate::forwarding::cutting;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, App, Call, Caller, ForwardError};
 use crate::http::response::{self, JSON, Response};
 use crate::notes::files::Download;
 use crate::notes::past::{self, AS_OF};

@@ -4,11 +4,8 @@ use futures_util::stream;
 use utoipa::ToSchema;
 
 use crate::describe::{self, Description, STALE, query as parameter, text};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::negotiate;
 use crate::http::response::{self, JSON, Response, TEXT};
 use crate::notes::past;

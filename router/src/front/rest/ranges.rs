@@ -10,11 +10,9 @@ use ranch_proto::phext::PhextName;
 use crate::describe::{
     AT, Description, FLAG, IDEMPOTENCY_KEY, P, Parameter, Reply, STRING, json, query,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::{Query, path_argument};
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 use crate::notes::scrolls::{self, REVISION};

@@ -11,11 +11,8 @@ use ranch_search::{LIMIT_MAX, QUESTION_BYTES_MAX};
 use crate::describe::{
     self, Description, Parameter, Reply, SCROLL, STALE, json, query as parameter,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::body::Incoming;
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -6,9 +6,7 @@ use ranch_proto::schema::op::Kind;
 use crate::describe::{
     AT, Description, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, P, Parameter, text,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::Response;
 use crate::notes::expiry::{INVALID_TTL, TTL_S};
 use crate::notes::scrolls::{self, Change, ScrollAddress};

@@ -14,11 +14,9 @@ use ranch_proto::{Coordinate, media_type};
 use crate::describe::{
     AT, BINARY, Body, Description, NUMBER, P, Parameter, Reply, STRING, json, query, text,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::Query;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 use crate::notes::Notes;
@@ -54,7 +52,7 @@ pub async fn abandon(
     caller: &Caller,
     address: &ScrollAddress,
 ) -> Result<Response, ApiError> {
-    call.forward().abandon(&uploads::named(call, caller, address)?, 0).await?;
+    call.app.forward.abandon(&uploads::named(call, caller, address)?, 0).await?;
     Ok(response::text("Abandoned"))
 }
 

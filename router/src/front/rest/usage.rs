@@ -4,9 +4,7 @@ use http::StatusCode;
 use ranch_api::usage::TenantUsage;
 
 use crate::describe::{Description, json};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, Response};
 use crate::notes::usage;
 

@@ -15,9 +15,7 @@ use ranch_proto::schema::ListChanges;
 use tokio::time::Instant;
 
 use crate::describe::{self, Description, header, query as parameter, reply};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, BodyError, EVENTS, JSON, Pieces, Response};
 use crate::notes::Notes;
 use crate::notes::change_feeds::{Cursor, SharedChange};

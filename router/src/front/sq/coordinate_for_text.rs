@@ -17,10 +17,8 @@ use ranch_proto::phext::{
 };
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
 use crate::notes::scrolls;

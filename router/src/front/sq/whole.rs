@@ -20,11 +20,8 @@ use ranch_proto::schema::{PhextSize, ScanScrolls, Scroll};
 use crate::describe::{
     self, Description, P, S, SCROLL, STALE, json, query as parameter, reply, text as plain,
 };
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response, TEXT};
 use crate::notes::Notes;

@@ -8,7 +8,7 @@ use ranch_proto::coordinate::PATH_BYTES_MAX;
 use ranch_proto::schema::{Attributes, Change, ChangeKind};
 
 use super::Cursor;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::http::date;
 use crate::notes::version_info;
 

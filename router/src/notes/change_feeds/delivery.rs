@@ -14,7 +14,7 @@ use super::filter::Verdict;
 use super::filter_index::FilterId;
 use super::window::Omission;
 use super::{SharedChange, Window};
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 
 /// Work to look a change up in the index, in about nanoseconds.
 const LOOKUP_WORK: u64 = 500;

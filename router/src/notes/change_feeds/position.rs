@@ -10,8 +10,7 @@ use std::sync::Arc;
 use ranch_proto::schema::{ChangesReply, ListChanges};
 
 use super::{Cursor, Recent, SharedChange};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, ForwardError};
 
 #[derive(Debug)]
 pub struct Position {

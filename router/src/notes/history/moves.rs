@@ -8,9 +8,7 @@ use std::cmp::Reverse;
 use ranch_proto::schema::{Cause, Change, ChangeKind, ListVersions, Origin, VersionsReply};
 
 use super::list_at;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 
 /// Maximum earlier addresses that a page reads.
 const ADDRESSES_MAX: usize = 64;

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::plan::{NAME_MEMORY, NOTE_BYTES_MAX, text_of};
 use super::{PAGE_BYTES, PAGE_NOTES, PLANNING_TIMEOUT, decode, read_texts};
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 use crate::notes::scrolls::ScrollAddress;
 use crate::notes::source::Source;
 

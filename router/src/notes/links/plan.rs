@@ -12,7 +12,7 @@ use ranch_proto::range::{EDITED_BYTES_MAX, PREVIEW_SCROLLS_MAX};
 use ranch_proto::schema::{Scroll, TextEdit};
 
 use super::{decode, refused, too_large};
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 
 /// Maximum size of a note that is examined, in bytes.
 pub(super) const NOTE_BYTES_MAX: u64 = 8 << 20;

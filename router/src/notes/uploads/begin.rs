@@ -8,10 +8,8 @@ use ranch_proto::schema::{self, AddParts, CommandResult, OpStatus};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, UploadId};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::notes::history;
 use crate::notes::scrolls::{self, ScrollAddress};
 
@@ -32,7 +30,7 @@ pub(super) async fn resumable(
     let mut first = AddParts { length, target, is_resumable: true, ..AddParts::default() };
     first.replaced_bytes = current_size(call, caller, address).await?;
     loop {
-        let result = call.forward().add_parts(id, first.clone()).await?;
+        let result = call.app.forward.add_parts(id, first.clone()).await?;
         let Some(refusal) = result.results.first().filter(|_| result.upload.is_none()) else {
             return state_of(result);
         };

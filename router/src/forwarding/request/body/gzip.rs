@@ -8,8 +8,7 @@ use ranch_compression::{Decoder, decompress};
 use ranch_platform::shares::{Owner, Share};
 
 use super::{check_progress, next_data};
-use crate::forwarding::app::App;
-use crate::forwarding::error::ApiError;
+use crate::forwarding::{ApiError, App};
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 

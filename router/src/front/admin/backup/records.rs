@@ -13,8 +13,7 @@ use ranch_proto::{Directory, hex};
 
 use super::BYTES;
 use crate::describe::{NUMBER, Parameter, STRING, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::audit;
 use crate::http::response::{self, Response};
 

@@ -6,8 +6,7 @@ use ranch_proto::schema::change_repository::Change;
 use ranch_proto::schema::{ChangeRepository, Record, meta_command::Action, record::Entity};
 
 use crate::describe::{Description, NUMBER, Parameter, STRING, json, query, reply};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::propose;
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -15,7 +15,7 @@ use ranch_proto::{Directory, GroupId, NodeId};
 use super::{mib, node_name};
 use crate::cluster::tenant_moves;
 use crate::describe::{Description, json};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::Call;
 use crate::http::response::{self, Response};
 
 /// Maximum number of moves to added shards, and to home zones, that a plan lists.

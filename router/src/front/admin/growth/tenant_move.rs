@@ -10,8 +10,7 @@ use ranch_proto::schema::{MoveReason, MoveTenant, TenantRecord, meta_command::Ac
 use super::{check_space, propose};
 use crate::cluster::tenant_moves;
 use crate::describe::{Description, NUMBER, Parameter, Reply, json, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::TENANT_ID;
 use crate::http::date;
 use crate::http::response::{self, Response};

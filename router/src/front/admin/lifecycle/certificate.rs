@@ -8,8 +8,7 @@ use ranch_proto::schema::meta_command::Action;
 
 use super::{FORCE, propose};
 use crate::describe::{Description, Parameter, STRING, argument, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::change::Change;
 use crate::http::response::{self, Response};
 

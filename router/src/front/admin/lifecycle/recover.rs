@@ -7,8 +7,7 @@ use ranch_api::admin::{RecoverRequest, RecoverResponse};
 use ranch_proto::schema::RecoveryRequest;
 
 use crate::describe::{Description, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::{audit, input};
 use crate::http::response::{self, Response};
 
@@ -24,7 +23,7 @@ pub async fn respond(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError
         call.app.context.note_write();
         audit(call, "recover", &names.join(","));
     }
-    let plan = call.forward().recover(RecoveryRequest { lost, dry_run }).await?;
+    let plan = call.app.forward.recover(RecoveryRequest { lost, dry_run }).await?;
     if !plan.refused.is_empty() {
         return Err(ApiError::NotNow { reason: plan.refused });
     }

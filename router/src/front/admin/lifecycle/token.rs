@@ -10,9 +10,7 @@ use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action, record::E
 
 use super::propose;
 use crate::describe::{Description, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::front::admin::change::{Change, change_directory};
 use crate::front::admin::tenants::input;
 use crate::http::date;

@@ -6,8 +6,7 @@ use ranch_proto::schema::{RaiseVersion, meta_command::Action, record};
 
 use super::propose;
 use crate::describe::{Description, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 
 /// Raises the cluster version to the newest that all nodes are recorded to support. The meta group

@@ -12,7 +12,7 @@ use ranch_proto::schema::{
 };
 use tokio::time::timeout;
 
-use crate::forwarding::app::App;
+use crate::forwarding::App;
 use crate::forwarding::forward::{ForwardError, TenantLocation};
 
 pub(super) const OTHER: &str = "_other";

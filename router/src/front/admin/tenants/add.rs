@@ -11,9 +11,8 @@ use utoipa::ToSchema;
 
 use super::{TenantStatus, check_home_zone, input, keys, propose_for_tenant, status};
 use crate::describe::{Description, json};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::tenant_records::data_dir;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};

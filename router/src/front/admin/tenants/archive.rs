@@ -28,12 +28,9 @@ use serde_json::Value;
 
 use super::{TENANT_ID, show};
 use crate::describe::{BINARY, Description, reply};
-use crate::forwarding::app::App;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::spool::{Spool, SpoolReader};
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, App, Call, ForwardError};
 use crate::http::response::{self, Response};
 use crate::notes::pages::{self, Pages};
 use crate::notes::phext_text::Writer;

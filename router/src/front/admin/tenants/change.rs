@@ -13,8 +13,7 @@ use utoipa::ToSchema;
 use super::input::{self, PatchField};
 use super::{State, TENANT_ID, check_home_zone, propose_for_tenant, purge, show, status};
 use crate::describe::{Description, FLAG, Parameter, json, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 use crate::notes::exclusions;
 

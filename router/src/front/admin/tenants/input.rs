@@ -7,7 +7,7 @@ use ranch_search::Language;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 
 /// Parses a JSON body. An empty one is an object without fields.
 pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {

@@ -6,8 +6,7 @@ use ranch_proto::Directory;
 use ranch_proto::schema::TenantRecord;
 
 use crate::describe::{NUMBER, Parameter, STRING, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 
 /// Maximum number of tenants on a page.
 pub(super) const LIMIT_MAX: usize = 1_000;

@@ -12,8 +12,7 @@ use ranch_proto::schema::{LoadCounters, TenantLoads};
 
 use crate::describe::{Description, Parameter, json, query};
 use crate::forwarding::accounting::tenant_loads::{LoadSample, sample};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 
 const SECONDS_DEFAULT: u64 = 2;

@@ -5,8 +5,7 @@ use ranch_proto::schema::{ClearLoss, meta_command::Action};
 
 use super::{TENANT_ID, propose_for_tenant, show};
 use crate::describe::{Description, Parameter, json, query};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 
 /// Clears the mark that `recovered_ms` names, or else the one that this router knows.

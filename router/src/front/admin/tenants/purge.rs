@@ -5,8 +5,7 @@ use http::StatusCode;
 use ranch_proto::schema::meta_command::Action;
 
 use super::{State, TenantStatus, propose_for_tenant};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 
 /// Starts the deletion and waits for its end (200). If it takes longer than a request may, it

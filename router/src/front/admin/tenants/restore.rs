@@ -25,9 +25,8 @@ use ranch_proto::stage::COMMAND_BYTES_MAX;
 use super::list::{PAGING, Page};
 use super::{TENANT_ID, input, keys, propose, propose_for_tenant, status};
 use crate::describe::{BINARY_BODY, Description, FLAG, Parameter, json, query};
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::TenantLocation;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::change::Change;
 use crate::http::date;
 use crate::http::response::{self, Response};
@@ -114,7 +113,7 @@ pub async fn scrolls(call: &Call<'_>, id: &str, chunk: Bytes) -> Result<Response
         commands.push(Command::independent(id, ops));
     }
     let sending = stream::iter(commands).map(|command| async move {
-        let result = call.forward().command(location, command).await?;
+        let result = call.app.forward.command(location, command).await?;
         match result.results.iter().find(|result| result.status() != OpStatus::OpOk) {
             None => Ok(()),
             Some(refused) => Err(ApiError::NotNow {
@@ -177,7 +176,7 @@ pub async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response,
     let revision = unused_revision(expected.revision, date::now_ms());
     let totals = RestoredTotals { revision, last_write_ms: expected.last_write_ms };
     let command = Command::restore_totals(id, totals, expected.expiry_clock_ms.unwrap_or(0));
-    call.forward().command(TenantLocation::from(&tenant), command).await?;
+    call.app.forward.command(TenantLocation::from(&tenant), command).await?;
     let has_keys = call.app.directory().read().keys_of(id).next().is_some();
     let api_key = if expected.new_key { add_key(call, id, !has_keys).await? } else { None };
     let action =

@@ -17,9 +17,8 @@ use super::list::{LIMIT_MAX, PAGING, Page};
 use super::{TENANT_ID, TenantStatus, status};
 use crate::describe::{Description, json};
 use crate::forwarding::auth::scope;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::tenant_records::data_dir;
+use crate::forwarding::{ApiError, Call};
 use crate::http::date;
 use crate::http::response::{self, BodyError, JSON, Pieces, Response};
 

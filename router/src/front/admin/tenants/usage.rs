@@ -15,9 +15,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::describe::{self, Description, json, query};
-use crate::forwarding::app::App;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, App, Call};
 use crate::front::admin::metrics;
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -20,10 +20,8 @@ use tokio::sync::{Notify, watch as state};
 use tokio::time::Instant;
 
 use super::{COMMENT, Follower, Resource, StreamEvent, updated};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::path_argument;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::front::mcp::{protocol, required, resources};
 use crate::http::response::{self, BodyError, EVENTS, Response};
 use crate::notes::Notes;

@@ -11,10 +11,7 @@ use tokio::time::Instant;
 
 use super::list::Details;
 use super::{Items, ToolError};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::notes::Notes;
 use crate::notes::change_feeds::{Cursor, SharedChange};

@@ -10,10 +10,7 @@ use serde::Serialize;
 
 use super::super::RESULT_BYTES_MAX;
 use super::ToolError;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::notes::history::{self, Part};
 use crate::notes::scrolls::ScrollAddress;

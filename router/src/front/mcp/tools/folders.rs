@@ -4,8 +4,7 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::Deserialize;
 
 use super::{ToolError, phext};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{Call, Caller};
 use crate::notes::steps::{Operation, Transfer};
 
 /// Maximum changes that a dry run shows to an agent.

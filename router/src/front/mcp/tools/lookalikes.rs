@@ -6,8 +6,7 @@ use std::time::Duration;
 use ranch_proto::Pattern;
 use ranch_proto::schema::ScanScrolls;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{Call, Caller};
 use crate::notes::pages::{self, Pages};
 
 /// Largest text that is searched for a passage, in bytes.

@@ -5,9 +5,7 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 
 use super::{Excerpt, Items, ToolError};
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::notes::past;
 use crate::notes::phexts::{self, Phext, PhextPages};
 use crate::notes::source::Source;

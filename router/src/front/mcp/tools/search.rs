@@ -7,9 +7,7 @@ use rmcp::model::{CallToolResult, ContentBlock};
 use serde::{Deserialize, Serialize};
 
 use super::ToolError;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{Call, Caller, ForwardError};
 use crate::http::date;
 use crate::notes::past::printed;
 use crate::notes::search;

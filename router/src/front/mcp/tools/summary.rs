@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use ranch_front_matter::{Note, Value, properties};
 use ranch_proto::schema::{GetScroll, Scroll};
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::notes::line_ends::with_line_feeds;
 use crate::notes::source::Source;
 

@@ -12,10 +12,8 @@ use tokio::time::Instant;
 
 use super::{Excerpt, ToolError, lookalikes};
 use crate::forwarding::auth::{self, Caller};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::hash::hash;
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::notes::expiry::{self, Lifetime};
 use crate::notes::history;

@@ -7,8 +7,7 @@ use prost::Message as _;
 use ranch_platform::shares::Share;
 use ranch_proto::schema::{GetScroll, Scroll};
 
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::{ApiError, ForwardError};
 use crate::notes::source::Source;
 
 /// Maximum total size of the texts that a batch reads, in bytes.

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use utoipa::ToSchema;
 
-use crate::forwarding::error::ApiError;
+use crate::forwarding::ApiError;
 
 #[derive(Debug, ToSchema)]
 #[serde(deny_unknown_fields)]

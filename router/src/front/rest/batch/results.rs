@@ -5,9 +5,8 @@ use http::StatusCode;
 use http::header::HeaderValue;
 use ranch_proto::schema::{Attributes, Op, OpResult, op::Kind};
 
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, ForwardError};
 use crate::http::response::{JSON, Response};
 use crate::notes::expiry;
 use crate::notes::past;

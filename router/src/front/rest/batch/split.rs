@@ -17,11 +17,8 @@ use ranch_proto::schema::{Idempotency, Op, OpResult, OpStatus, op::Kind};
 use ranch_proto::sizes::SCROLL_COST;
 use ranch_proto::{Command, Coordinate};
 
-use crate::forwarding::app::App;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::hash::hash;
+use crate::forwarding::{App, Call, Caller, ForwardError};
 
 /// Maximum operations and bytes of one command. A single operation may exceed the byte limit.
 const OPS_MAX: usize = 256;
@@ -54,7 +51,7 @@ pub async fn execute(
     if parts.len() > 1 {
         return execute_parts(call, caller, &command, &parts).await;
     }
-    Ok(call.forward().command(caller.shard, command).await?.results.into_iter().map(Ok).collect())
+    Ok(call.app.forward.command(caller.shard, command).await?.results.into_iter().map(Ok).collect())
 }
 
 /// Splits a command into parts. An empty result means that it must not be split.
@@ -97,7 +94,7 @@ async fn execute_parts(
     whole: &Command,
     parts: &[Part],
 ) -> Result<Vec<Outcome>, ForwardError> {
-    let (app, forward) = (call.app, call.forward());
+    let (app, forward) = (call.app, &call.app.forward);
     let time = app.options.request_deadline + TIME_PER_COMMAND * parts.len() as u32;
     let deadline = Instant::now() + time;
     let send = |number: usize| async move {

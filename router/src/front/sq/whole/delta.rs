@@ -15,10 +15,7 @@ use futures_util::stream::{self, FuturesOrdered, StreamExt};
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::front::sq::whole::listing::{self, Comparison, Listing};
 use crate::front::sq::whole::text::{self, Size};
 use crate::http::body::Incoming;

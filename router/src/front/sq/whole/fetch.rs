@@ -11,12 +11,9 @@ use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::{Coordinate, hex};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
 use crate::notes::phext_text::PIECE_BYTES;

@@ -8,10 +8,8 @@ use bytes::Bytes;
 use ranch_platform::shares::Share;
 use ranch_proto::Coordinate;
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 

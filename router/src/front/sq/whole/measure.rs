@@ -9,10 +9,7 @@ use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{MeasurePhext, PhextSize, read_reply, read_request};
 
 use super::text;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::notes::Notes;
 use crate::notes::checksum_cache::PhextChecksum;
 use crate::notes::source::Source;

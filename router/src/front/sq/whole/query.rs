@@ -10,13 +10,10 @@ use futures_util::stream;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{GetScroll, ScanScrolls, Scroll};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
 use crate::forwarding::request::body::BodyLimit;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::request::params::Query;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::front::sq::whole::fetch::{BYTES_AT_ONCE, SCROLLS_AT_ONCE};
 use crate::front::sq::whole::listing;
 use crate::http::body::Incoming;

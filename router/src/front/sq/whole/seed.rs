@@ -3,7 +3,7 @@
 use ranch_proto::hex;
 use ranch_proto::schema::Scroll;
 
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::forwarding::response::output::Output;
 use crate::notes::pages::{self, Render};
 

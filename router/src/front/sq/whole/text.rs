@@ -8,10 +8,7 @@ use http::header::{HeaderName, HeaderValue};
 use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::{CountScrolls, ListPhexts, ScanScrolls, Scroll};
 
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::response::Response;
 use crate::notes::pages::{Page, Pages};
 use crate::notes::phext_text::{Writer, numeric};

@@ -19,11 +19,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::measure::measure;
-use crate::forwarding::auth::Caller;
-use crate::forwarding::error::ApiError;
-use crate::forwarding::forward::ForwardError;
-use crate::forwarding::request::call::Call;
 use crate::forwarding::response::output::Output;
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::response::{self, JSON, Response};
 use crate::notes::pages::{self, Pages, Render};
 use crate::notes::scroll_counts;

@@ -10,7 +10,7 @@ use ranch_proto::schema::{GetScroll, Scroll};
 use ranch_proto::sizes::parts_of;
 
 use super::line_start;
-use crate::forwarding::forward::ForwardError;
+use crate::forwarding::ForwardError;
 use crate::notes::source::Source;
 
 const LINE_END: &str = "\"}\n";

@@ -10,8 +10,7 @@ use ranch_proto::schema::{
 };
 
 use crate::describe::{Description, Parameter, Reply, STRING, query, reply};
-use crate::forwarding::error::ApiError;
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::{TENANT_ID, propose_for_tenant};
 use crate::http::date;
 use crate::http::response::{self, Response};

@@ -14,9 +14,8 @@ use ranch_proto::sizes::INLINE_MAX;
 use super::{op_of, restoring};
 use crate::describe::{BINARY_BODY, Description, NUMBER, Parameter, STRING, query, reply};
 use crate::forwarding::cutting::take_group;
-use crate::forwarding::error::ApiError;
 use crate::forwarding::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
-use crate::forwarding::request::call::Call;
+use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::TENANT_ID;
 use crate::http::response::{self, Response};
 
@@ -30,7 +29,7 @@ pub async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Response, Ap
     // Use another thread: cutting and hashing would block this worker.
     let groups = host::spawn_blocking(move || cut(slice, length, offset)).await;
     let mut groups = groups.map_err(|_| ForwardError::Unavailable)?;
-    let (forward, upload) = (call.forward(), &upload);
+    let (forward, upload) = (&call.app.forward, &upload);
     if let Some(state) = forward.read_upload(upload, None).await?.upload {
         groups.retain(|add| state.length != length || !has_arrived(add, &state.received));
     }
