@@ -6,11 +6,13 @@
 
 mod constructors;
 mod header;
+mod rules;
 mod wire;
 
 use bytes::Bytes;
 pub use header::{Author, Policy, Retry, Tenure};
-pub use wire::OPS as OPS_FIELD;
+pub use rules::{KindRules, Reads, Refusal, Repeats, Sender, Waits};
+pub use wire::{AUTHOR_FIELDS, OPS as OPS_FIELD, entry_reads_database};
 
 use crate::schema::{
     AddParts, CancelOperation, DropCopies, JobStep, MoveStep, Op, RangeOp, RestoredTotals,
@@ -98,29 +100,6 @@ impl CommandKind {
     #[must_use]
     pub fn ops(ops: Vec<Op>, independent: bool) -> Self {
         Self::Ops(OpList { ops, independent, ..OpList::default() })
-    }
-
-    /// Whether a node refuses this kind in a request, because only leaders propose it.
-    #[must_use]
-    pub const fn is_leader_only(&self) -> bool {
-        match self {
-            Self::JobStep(_)
-            | Self::MoveStep(_)
-            | Self::Vectors(_)
-            | Self::Calls(_)
-            | Self::SkipRevisions
-            | Self::PrepareChanges => true,
-            Self::Ops(_)
-            | Self::Stage(_)
-            | Self::Commit(_)
-            | Self::Trial { .. }
-            | Self::AddParts(_)
-            | Self::Range(_)
-            | Self::Cancel(_)
-            | Self::ExpireHistory { .. }
-            | Self::DropCopies(_)
-            | Self::Purge => false,
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use ranch_groups::{Requester, ShardGroup};
 use ranch_net::link::{ConfirmedReads, expiry};
-use ranch_proto::command::{Policy, Tenure};
+use ranch_proto::command::{Policy, Sender, Tenure};
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
     DivergentRows, GroupStatus, HashRows, JoinNode, MembersReply, MetaCommand, PendingCalls,
@@ -322,7 +322,7 @@ impl RequestHandler {
         requester: Requester<'_>,
     ) -> HandlerResult {
         let shard = self.healthy_shard(group)?;
-        if command.kind.is_leader_only() {
+        if command.kind.rules().sender == Sender::Leader {
             return Err(ShardError::invalid("only the leader of a shard proposes this command"));
         }
         self.tenant_moves.clients.note_request();

@@ -8,9 +8,11 @@
 //! such field wins, and the fields of other kinds are dropped.
 
 mod fields;
+mod outline;
 
 use bytes::{Buf, BufMut};
 use fields::{Field, Length, Sink, Writer};
+pub use outline::entry_reads_database;
 use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
 
@@ -58,6 +60,9 @@ const JOB_STEP: u32 = 721;
 const DROP_COPIES: u32 = 722;
 const ADD_PARTS: u32 = 800;
 const CANCEL: u32 = 810;
+
+/// The fields `tenant` and `key_id`, for code that looks into a log entry without decoding it.
+pub const AUTHOR_FIELDS: [u32; 2] = [TENANT, KEY_ID];
 
 impl Message for Command {
     fn encode_raw(&self, buf: &mut impl BufMut) {

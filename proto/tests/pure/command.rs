@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, Value};
-use ranch_proto::schema::{DESCRIPTORS, DropCopies};
+use ranch_proto::command::{Reads, entry_reads_database};
+use ranch_proto::schema::{DESCRIPTORS, DropCopies, ShardEntry};
 use ranch_proto::{Command, CommandKind};
 
 /// Each kind with its fields. The first field selects the kind, and the others are optional. All
@@ -159,6 +160,18 @@ fn a_mixture_of_kinds_becomes_one_kind_that_is_encoded_without_loss() {
         set_some(&mut flat, |field| field.number() <= highest, rng);
         let command = decode(&flat);
         assert_eq!(Command::decode(&command.encode_to_vec()[..]), Ok(command), "seed {seed}");
+    }
+}
+
+#[test]
+fn an_encoded_entry_shows_whether_a_command_reads_the_database() {
+    let (empty, rng) = (empty_command(), &mut Rng::with_seed(1));
+    for (name, own) in KINDS {
+        let command = decode(&flat_command(&empty, own, rng));
+        let expected = command.kind.rules().reads == Reads::Database;
+        let entry =
+            ShardEntry { commands: vec![command, Command::default()], ..ShardEntry::default() };
+        assert_eq!(entry_reads_database(&entry.encode_to_vec()), expected, "{name}");
     }
 }
 

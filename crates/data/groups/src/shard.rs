@@ -170,6 +170,9 @@ impl ShardGroup {
         requester: Requester<'_>,
     ) -> Result<CommandResult, ShardError> {
         self.0.version.check_served()?;
+        if command.kind.rules().feature.is_some_and(|feature| !self.0.version.allows(feature)) {
+            return Err(ShardError::unavailable("the command needs a newer cluster version"));
+        }
         command.begins_job = command.needs_job();
         if let Some(result) = self.admit_operation(&command)? {
             return Ok(result);

@@ -90,6 +90,7 @@ use ranch_proto::CommandKind::{
     self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, JobStep, MoveStep, Ops,
     PrepareChanges, Purge, Range, SkipRevisions, Stage, Trial, Vectors,
 };
+use ranch_proto::command::{Refusal, Repeats, entry_reads_database};
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
 use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::range_progress::State;
@@ -343,24 +344,13 @@ impl ShardMachine {
         if let Some(result) = self.intercept_for_move(command, time) {
             return Ok(Some(result));
         }
-        let Some(id) = id else { return Ok(None) };
-        let applies_once = match command.kind {
-            Ops(_) | Commit(_) | AddParts(_) | Range(_) => true,
-            Stage(_) | Trial { .. } | Cancel(_) | Vectors(_) => false,
-            JobStep(_)
-            | MoveStep(_)
-            | Calls(_)
-            | ExpireHistory { .. }
-            | DropCopies(_)
-            | Purge
-            | SkipRevisions
-            | PrepareChanges => return Ok(None),
-        };
+        let repeats = command.kind.rules().repeats;
+        let Some(id) = id.filter(|_| repeats != Repeats::Unchecked) else { return Ok(None) };
         if !self.executor.tenants.is_current(&command.tenant, generation_of(command))? {
             return Ok(Some(refuse(command, OpStatus::OpTenantGone)));
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
-        if applies_once
+        if repeats == Repeats::Once
             && command.retry.sent_after.is_some_and(forgotten)
             && self.dedup.find(&id).is_none()
         {
@@ -675,7 +665,7 @@ impl Machine for ShardMachine {
     /// range operation, which reads from the database.
     fn begins_batch(&self, payload: &Bytes) -> bool {
         if self.clock.has_text_rows() {
-            return range::entry_reads_rows(payload);
+            return entry_reads_database(payload);
         }
         entries::begins_text_rows(payload)
     }
@@ -804,8 +794,7 @@ pub fn is_postponed(result: &CommandResult) -> bool {
 
 /// Refuses all operations of a command.
 fn refuse(command: &Command, status: OpStatus) -> CommandResult {
-    if let Stage(_) | AddParts(_) | Commit(_) | Range(_) | Cancel(_) | DropCopies(_) = command.kind
-    {
+    if command.kind.rules().refusal == Refusal::Status {
         return single_status(status);
     }
     let refused = OpResult { status: status.into(), ..OpResult::default() };

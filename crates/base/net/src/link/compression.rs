@@ -10,14 +10,13 @@ use std::ops::Range;
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use ranch_compression::mixed::Span;
+use ranch_proto::command::AUTHOR_FIELDS;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{Frame, export_reply, frame, read_reply, reply, request};
 
 /// The field numbers that lead from an envelope to its commands: `frames`, `request`, `append`,
 /// `entries`, `normal` and `commands`.
 const ENTRY_COMMANDS: [u32; 6] = [1, 3, 8, 3, 3, 3];
-/// The field numbers of a command's `tenant` and `key_id`.
-const AUTHOR_FIELDS: [u32; 2] = [2, 15];
 
 /// Bytes with the same owner share a compression context within one message.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

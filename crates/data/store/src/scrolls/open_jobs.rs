@@ -12,13 +12,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ranch_proto::Command;
-use ranch_proto::CommandKind::{
-    Cancel, Commit, JobStep, MoveStep, Ops, Purge, SkipRevisions, Stage, Trial,
-};
+use ranch_proto::command::Waits;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{Job, ReadRequest, range_op};
 use ranch_proto::spans::Spans;
+use ranch_proto::{Command, CommandKind};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -113,14 +111,15 @@ impl OpenJob {
     }
 
     fn blocks(&self, command: &Command, spans: &Spans, may_disturb: bool) -> bool {
-        match (self.row.phase(), &command.kind) {
-            // A recovery proposes its entries only once.
-            (_, SkipRevisions | JobStep(_)) => false,
-            (_, Stage(part)) => self.row.upload == part.upload,
-            (Phase::WholeTenant, _) | (_, MoveStep(_) | Purge | Cancel(_)) => true,
+        match (self.row.phase(), command.kind.rules().waits) {
+            (_, Waits::Never) => false,
+            (_, Waits::ForUpload) => {
+                matches!(&command.kind, CommandKind::Stage(part) if part.upload == self.row.upload)
+            }
+            (Phase::WholeTenant, _) | (_, Waits::Always) => true,
             _ if command.begins_job && self.excludes(command) => true,
             (Phase::DryRun, _) => false,
-            (Phase::Checking | Phase::Disturbed, Ops(_) | Commit(_) | Trial { .. })
+            (Phase::Checking | Phase::Disturbed, Waits::OrDisturbs)
                 if may_disturb && !command.begins_job =>
             {
                 false

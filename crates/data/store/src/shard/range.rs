@@ -19,6 +19,8 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use progress::Step;
 use prost::Message as _;
+use ranch_proto::Command;
+use ranch_proto::command::Reads;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
 use ranch_proto::schema::range_op::Kind;
@@ -27,7 +29,6 @@ use ranch_proto::schema::{
     CancelOperation, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress,
 };
 use ranch_proto::versions::Feature;
-use ranch_proto::{Command, CommandKind};
 
 use super::dedup::DedupWindow;
 use super::idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
@@ -44,36 +45,9 @@ use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
 use crate::history::past::Past;
 
-/// The only fields of a `ShardEntry` that [`entry_reads_rows`] needs. Protobuf merges all commands
-/// into one here, so nothing is allocated.
-#[derive(prost::Message)]
-struct EntryOutline {
-    #[prost(message, optional, tag = "3")]
-    commands: Option<CommandOutline>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct CommandOutline {
-    #[prost(message, optional, tag = "235")]
-    range: Option<()>,
-    #[prost(message, optional, tag = "722")]
-    drop_copies: Option<()>,
-    #[prost(message, optional, tag = "810")]
-    cancel: Option<()>,
-}
-
 /// Whether a command reads its tenant's rows from the database, which lacks those of the batch.
 pub(super) fn reads_rows(command: &Command) -> bool {
-    matches!(
-        command.kind,
-        CommandKind::Range(_) | CommandKind::DropCopies(_) | CommandKind::Cancel(_)
-    )
-}
-
-/// Whether an encoded entry has a command that [`reads_rows`].
-pub(super) fn entry_reads_rows(payload: &[u8]) -> bool {
-    let merged = EntryOutline::decode(payload).ok().and_then(|entry| entry.commands);
-    merged.is_some_and(|it| it.range.or(it.drop_copies).or(it.cancel).is_some())
+    command.kind.rules().reads == Reads::Database
 }
 
 /// Whether a command must be postponed because `first` is the first in its entry that reads rows.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_proto::command::Waits;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::{HeldSpans, Job, JobCursor, JobStep, OpResult, Span, TenantJobs, op};
@@ -99,8 +100,11 @@ impl Jobs {
     /// Marks the jobs as disturbed that are being checked, and in whose spans a command may write.
     pub(in crate::shard) fn note_write(&mut self, command: &Command, batch: &mut ApplyBatch) {
         let Some(jobs) = self.by_tenant.get_mut(&command.tenant) else { return };
-        let writes = matches!(command.kind, CommandKind::Commit(_))
-            || command.ops().iter().any(|op| op.kind() != op::Kind::Read);
+        let writes = match &command.kind {
+            CommandKind::Ops(list) => list.ops.iter().any(|op| op.kind() != op::Kind::Read),
+            CommandKind::Trial { .. } => false,
+            kind => kind.rules().waits == Waits::OrDisturbs,
+        };
         let mut is_changed = false;
         for job in jobs.iter_mut().filter(|job| writes && job.row.phase() == Phase::Checking) {
             if job.spans.overlaps(&Spans::of_command(command)) {
