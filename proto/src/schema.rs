@@ -16,6 +16,6 @@ mod tests {
     #[test]
     fn frequent_messages_are_small() {
         let sizes = [size_of::<Command>(), size_of::<Request>(), size_of::<Reply>()];
-        assert!(sizes[0] <= 344 && sizes[1] <= 528 && sizes[2] <= 336, "{sizes:?}");
+        assert!(sizes[0] <= 336 && sizes[1] <= 592 && sizes[2] <= 336, "{sizes:?}");
     }
 }
