@@ -286,6 +286,9 @@ fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
         run("ranch3", "systemctl start ranch-node ranch-router");
         let wait_for_no_problem =
             "for _ in $(seq 90); do ranch status && exit; sleep 1; done; false";
+        run("ranch4", "until (ranch status || true) | grep backup_missing; do sleep 1; done");
+        assert_fails(machines, "ranch4", "ranch status", "no backup exists");
+        run("ranch4", "ranch backup /tmp/backups");
         run("ranch3", wait_for_no_problem);
         run("ranch3", "ranch node undrain ranch2; ranch node remove ranch1 --wait");
         assert_eq!(run("desk", "ranch read hello.txt"), "Hello");

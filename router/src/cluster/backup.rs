@@ -5,7 +5,7 @@ use std::time::Duration;
 use ranch_api::admin::{BackupRepository, Check, Cluster, LastBackup};
 use ranch_platform::plural::counted;
 use ranch_proto::Directory;
-use ranch_proto::schema::{MetricFamily, RepositoryRecord};
+use ranch_proto::schema::{MetricFamily, RepositoryRecord, TenantRecord};
 
 use super::roughly;
 use crate::http::date;
@@ -96,7 +96,7 @@ fn subject(record: &RepositoryRecord) -> String {
     format!("repository {}", record.name)
 }
 
-/// Reports backups that have failed, have stalled, have found damage, or are overdue.
+/// Reports backups that have failed, have stalled, have found damage, or are missing or overdue.
 pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
     let known = directory.backup.clone().unwrap_or_default();
     // These are about a run that did not name its repository.
@@ -124,6 +124,14 @@ pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
     let message = match age_s(known.stored_ms, now_ms).map(|age_s| age_s / 3_600) {
         Some(hours) if hours >= OVERDUE_H => format!("the last complete backup is {hours} h old"),
         None if directory.tenants.values().any(|tenant| is_old(tenant.created_ms)) => {
+            // Restored tenants are older than their cluster, whose admin keys tell its age.
+            let is_own = |tenant: &TenantRecord| tenant.restored.is_none();
+            if directory.keys_of("").any(|key| is_old(key.created_ms))
+                || directory.tenants.values().any(|it| is_own(it) && is_old(it.created_ms))
+            {
+                let message = "no backup exists, so a loss of the nodes' disks would be permanent";
+                cluster.report(Check::BACKUP_MISSING, message.to_owned());
+            }
             "no complete backup has ever been stored".to_owned()
         }
         _ => return,

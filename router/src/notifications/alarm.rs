@@ -44,8 +44,8 @@ const BLINDS: [(Check, &[Check]); 7] = [
         &[Check::MAJORITY_LOST, Check::REPLICA_BEHIND, Check::REPLICA_STUCK, Check::TOLERANCE_LOST],
     ),
     (Check::REPLICAS_MISSING, &[Check::TOO_FEW_NODES, Check::SHARED_ZONE, Check::TWO_NODES]),
-    (Check::BACKUP_FAILED, &[Check::BACKUP_OVERDUE]),
-    (Check::BACKUP_STALLED, &[Check::BACKUP_OVERDUE]),
+    (Check::BACKUP_FAILED, &[Check::BACKUP_MISSING, Check::BACKUP_OVERDUE]),
+    (Check::BACKUP_STALLED, &[Check::BACKUP_MISSING, Check::BACKUP_OVERDUE]),
 ];
 /// As [`BLINDS`], but not for the router that owns the alarm, which is evidently running.
 const BLINDS_OTHERS: [(Check, &[Check]); 2] =

@@ -167,7 +167,10 @@ impl Site {
             let status = self.try_run("ranch1", "status --json").await;
             let json: Value = serde_json::from_slice(&status.stdout).ok()?;
             let up = json["nodes"].as_array()?.iter().filter(|node| node["state"] == "up");
-            (status.status.success() && up.count() == count).then_some(())
+            // Some releases' machines were recorded without a backup.
+            let mut problems = json["problems"].as_array()?.iter();
+            let is_well = problems.all(|it| it.to_string().contains("no backup exists"));
+            (is_well && up.count() == count).then_some(())
         };
         until(&format!("{count} nodes to be up"), LIMIT, are_up).await.unwrap();
     }

@@ -281,7 +281,7 @@ fn a_majority_is_lost_once_it_has_been_silent_or_empty_for_a_while() {
 }
 
 #[test]
-fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
+fn a_failed_or_missing_backup_is_a_problem_and_an_overdue_one_a_warning() {
     let ago = |hours: u64| date::now_ms() - hours * HOUR_MS;
     let with = |created_ms, backup| {
         let mut directory = directory_of(&[""; 3], 3, 3);
@@ -291,7 +291,11 @@ fn a_failed_backup_is_a_problem_and_an_overdue_one_a_warning() {
     };
     let stored = |hours| BackupRecord { stored_ms: ago(hours), ..Default::default() };
     assert_eq!(with(ago(35), None), "ok");
-    assert_eq!(with(ago(37), None), "ok backup_overdue");
+    assert_eq!(with(ago(37), None), "degraded backup_missing backup_overdue");
+    let mut new = directory_of(&[""; 3], 3, 3);
+    let restored = Some(<_>::default());
+    add_tenant(&mut new, TenantRecord { created_ms: ago(99), restored, ..Default::default() });
+    assert_eq!(verdict(&new), "ok backup_overdue", "a restored cluster is new");
     assert_eq!(with(ago(99), Some(stored(35))), "ok");
     assert_eq!(with(ago(99), Some(stored(37))), "ok backup_overdue");
     let failed = BackupRecord { failure: "no room".into(), damaged_chunks: 1, ..stored(1) };

@@ -240,6 +240,10 @@ checks! {
         "backup_damaged",
         "check the storage of the backups; `ranch verify DIR` names the tenants concerned",
     );
+    BACKUP_MISSING = problem(
+        "backup_missing",
+        "take a backup now: `ranch backup DIR`, or `ranch backup s3://BUCKET/PREFIX`",
+    );
     BACKUP_OVERDUE = warning("backup_overdue", "add a schedule: `ranch backup DIR --every 1h`");
     RESTORE_UNFINISHED = warning(
         "restore_unfinished",
