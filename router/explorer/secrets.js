@@ -1,4 +1,4 @@
-// Recognizes Ranch's own credentials and data before they leave the browser. The commands apply the
+// Recognizes credentials and Ranch's own data before they leave the browser. The commands apply the
 // same rules; crates/base/api/src/secrets.rs describes their fields.
 
 import {loadJson} from './load.js';

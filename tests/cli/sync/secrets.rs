@@ -39,6 +39,24 @@ fn mode(file: &Path) -> u32 {
 }
 
 #[tokio::test]
+async fn credentials_of_other_services_need_consent() {
+    let setup = Setup::new().await;
+    let token = format!("ghp_{}", "0a1b".repeat(9));
+    save(&setup.a, "note.md", format!("Deploy with {token}."));
+    save(&setup.a, "credentials.json", r#"{"client_secret": "0a1b2c3d4e5f6a7b"}"#);
+    save(&setup.a, "hay.md", "hay");
+    for command in ["ranch sync . synced/", "ranch import . --at imported/"] {
+        let notices = setup.notices(command).await;
+        assert_eq!(notices.matches("a credential of another service").count(), 2, "{notices}");
+    }
+    assert_eq!(setup.paths().await, ["imported/hay.md", "synced/hay.md"]);
+
+    save(&setup.a, ".ranchignore", "!/note.md");
+    setup.notices(&format!("ranch sync .; echo {token} | ranch write token")).await;
+    assert_eq!(setup.paths().await[2..], ["synced/note.md", "token"]);
+}
+
+#[tokio::test]
 async fn sync_and_import_leave_out_keys_and_data_under_any_name() {
     let setup = Setup::new().await;
     let a = &setup.a;

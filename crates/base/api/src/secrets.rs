@@ -1,4 +1,5 @@
-//! Recognizes Ranch's own credentials and data, which no command uploads (R20).
+//! Recognizes Ranch's data, and credentials of Ranch and other services. No command uploads them
+//! (R20).
 //!
 //! The rules are regular expressions in `router/explorer/secrets.json`. The explorer applies the
 //! same file in the browser, so a pattern must mean the same in Rust and in JavaScript.

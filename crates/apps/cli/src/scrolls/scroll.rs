@@ -55,7 +55,7 @@ pub struct WriteArgs {
     /// Delete the scroll after this many seconds, or a period such as `10m` [default: never].
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
-    /// Store standard input even if it contains a Ranch key or a private key.
+    /// Store standard input even if it contains a key or token.
     #[arg(long)]
     allow_secrets: bool,
     #[command(flatten)]
@@ -81,7 +81,7 @@ pub struct AppendArgs {
     /// keep its expiry].
     #[arg(long, value_name = "DURATION", value_parser = duration::seconds(0..=TTL_S_MAX))]
     ttl: Option<u64>,
-    /// Store standard input even if it contains a Ranch key or a private key.
+    /// Store standard input even if it contains a key or token.
     #[arg(long)]
     allow_secrets: bool,
     #[command(flatten)]

@@ -83,7 +83,7 @@ pub struct ImportArgs {
     /// File format [default: from the file name; phext for standard input].
     #[arg(long)]
     format: Option<Format>,
-    /// Store files and scrolls even if they contain a Ranch key or a private key.
+    /// Store files and scrolls even if they contain a key or token.
     #[arg(long)]
     allow_secrets: bool,
     /// Import the tenant ID into TENANT, which is added if necessary. An existing TENANT gets the
