@@ -30,6 +30,22 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
 }
 
 #[tokio::test]
+async fn a_purge_loses_no_write_that_follows_the_archive() {
+    let shell = Shell::start().await;
+    let at_home = |line: &str| format!("export RANCH_CONFIG_DIR=$PWD/config; {line}");
+    shell.out(&at_home("ranch tenant archive will && ranch write late oats")).await;
+    shell.fails(&at_home("ranch tenant purge will --yes"), "changed since its last archive").await;
+    shell.fails("ranch write later hay", "disabled").await;
+    shell.out(&at_home("ranch tenant archive will && ranch tenant purge will --yes")).await;
+    assert!(shell.file("will.tar").contains("oats"));
+
+    let again = "RANCH_KEY=$(ranch tenant add will) && ranch tenant archive will new.tar";
+    shell.out(&at_home(&format!("{again} && ranch write late oats"))).await;
+    shell.out(&at_home("ranch tenant purge will --yes --force")).await;
+    assert_eq!(shell.out("ls config/archives").await, "");
+}
+
+#[tokio::test]
 async fn no_file_gets_a_name_that_promises_another_format() {
     let shell = Shell::start().await;
     shell.out("ranch write notes/todo hay").await;

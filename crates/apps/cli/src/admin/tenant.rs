@@ -5,6 +5,8 @@ mod change;
 pub mod keys;
 mod loss;
 mod move_to_shard;
+mod purge;
+mod receipt;
 pub mod scope;
 mod top;
 
@@ -44,7 +46,7 @@ pub enum TenantCommand {
     #[command(visible_alias = "restore")]
     Enable(TenantArgs),
     /// Permanently delete a tenant, its keys and all its data.
-    Purge(change::PurgeArgs),
+    Purge(purge::PurgeArgs),
     /// Accept that a recovery has left tenants empty or incomplete, and clear their marks.
     AcceptLoss(loss::AcceptLossArgs),
     /// Create, list and revoke a tenant's keys.
@@ -142,7 +144,7 @@ pub async fn run(command: TenantCommand) -> Result<(), CliError> {
         TenantCommand::Show(args) => execute_simple(args, Method::GET, "", "showing").await,
         TenantCommand::Set(args) => change::set(args).await,
         TenantCommand::Quota(args) => change::quota(args).await,
-        TenantCommand::Purge(args) => change::purge(args).await,
+        TenantCommand::Purge(args) => purge::run(args).await,
         TenantCommand::AcceptLoss(args) => loss::accept(args).await,
         TenantCommand::Key(command) => keys::run(command).await,
         TenantCommand::Stats(args) => {

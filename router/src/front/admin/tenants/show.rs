@@ -21,6 +21,7 @@ use crate::forwarding::tenant_records::data_dir;
 use crate::forwarding::{ApiError, Call};
 use crate::http::date;
 use crate::http::response::{self, BodyError, JSON, Pieces, Response};
+use crate::notes::scrolls::REVISION;
 
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -167,7 +168,9 @@ pub async fn stats(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
         last_active: (last_active_ms > 0).then(|| date::rfc3339(last_active_ms)),
         shard: tenant.shard,
     };
-    Ok(response::json(StatusCode::OK, &stats))
+    let mut response = response::json(StatusCode::OK, &stats);
+    response.headers_mut().insert(REVISION, usage.revision.into());
+    Ok(response)
 }
 
 pub const LIST: Description =
@@ -179,5 +182,5 @@ pub const ONE: Description =
 pub const STATS: Description = Description::new(
     "Show the storage and calls of a tenant",
     &[TENANT_ID],
-    &[json::<Stats<'_>>(200, "Storage and calls.")],
+    &[json::<Stats<'_>>(200, "Storage and calls. `X-Ranch-Revision` has its revision.")],
 );

@@ -11,6 +11,7 @@ use ranch_platform::plural::counted;
 use serde_json::json;
 
 use super::parse_tenant_id;
+use super::receipt::Receipt;
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::transfer::download::Destination;
@@ -72,6 +73,7 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     }
     let path = format!("/api/v2/admin/tenants/{}/archive", args.id);
     let call = Call::get(path, format!("archiving tenant {}", args.id));
+    let receipt = Receipt::prepare(&http, &args.id, &call.what).await?;
     let mut attempts = Attempts::new(&http, &call);
     let has_scrolls = loop {
         match download(&http, &call, &args.id, &mut to).await {
@@ -90,6 +92,9 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     }
     let bytes = to.bytes();
     to.finish()?;
+    if let Some(receipt) = receipt {
+        receipt.store();
+    }
     if file != Path::new("-") {
         let (id, file) = (&args.id, file.display());
         let text = format!("archived tenant {id} to {file} ({})", output::human_bytes(bytes));

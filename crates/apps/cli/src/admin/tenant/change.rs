@@ -1,4 +1,4 @@
-//! Changes the limits and other settings of a tenant, or purges it.
+//! Changes the limits and other settings of a tenant.
 
 use std::str::FromStr;
 
@@ -91,21 +91,6 @@ pub struct QuotaArgs {
     admin: AdminArgs,
 }
 
-/// Arguments of `ranch tenant purge`.
-#[derive(Debug, Args)]
-#[command(after_help = "Example:
-  ranch tenant archive will && ranch tenant purge will --yes")]
-pub struct PurgeArgs {
-    /// Tenant id.
-    #[arg(value_parser = parse_tenant_id)]
-    id: String,
-    /// Confirm the deletion, which cannot be undone.
-    #[arg(long)]
-    yes: bool,
-    #[command(flatten)]
-    admin: AdminArgs,
-}
-
 /// A value, or `none`.
 #[derive(Clone, Debug, PartialEq)]
 enum Limit<T> {
@@ -169,14 +154,6 @@ pub async fn quota(args: QuotaArgs) -> Result<(), CliError> {
 async fn patch(id: &str, body: &Value, access: &AdminArgs) -> Result<(), CliError> {
     let call = Call::new(Method::PATCH, admin::tenant_path(id), format!("changing tenant {id}"));
     print(&access.http()?.0.ask_json(&call.with_json(body)).await?)
-}
-
-/// Purges a tenant.
-pub async fn purge(args: PurgeArgs) -> Result<(), CliError> {
-    if !args.yes {
-        return Err(CliError::NotConfirmed { tenant: args.id });
-    }
-    print(&args.admin.http()?.0.ask_json(&admin::purge_call(&args.id)).await?)
 }
 
 #[cfg(test)]
