@@ -9,10 +9,10 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use serde_json::{Value, json};
 
 use crate::backup::{
-    LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, run, tenant_data,
+    LIMIT, admin, back_up, backups, chunk_files, empty, fill, out, path, tenant_data,
 };
 use crate::support::{
-    BINARY, as_admin, assert_contains, cli, noise, refusal, small_ranch, stdout, text,
+    BINARY, as_admin, assert_contains, cli, command, noise, refusal, small_ranch, stdout, text,
 };
 
 const ATTRIBUTES: &str = "mtime_ms=-7&executable=true";
@@ -70,8 +70,9 @@ async fn moved_and_copied_files_are_not_stored_again() {
     put(&ranch, &key, "write/note.md", b"hay".to_vec()).await;
     put(&ranch, &key, "write/z.md?executable=true", b"oats".to_vec()).await;
     admin(&ranch, Method::PATCH, "tenants/will", json!({"history_s": 0})).await;
-    let restored = run(&ranch, &[&restore[..], &["--in-place"]].concat()).await;
-    assert!(text(&restored.stderr).contains("this cannot be undone"), "{restored:?}");
+    let mut in_place = command(&ranch, restore);
+    let restored = in_place.arg("--in-place").current_dir(ranch.dir()).output().await.unwrap();
+    assert!(text(&restored.stderr).contains("archived tenant will"), "{restored:?}");
     assert_contains(&stdout(&restored), &["21 created, 2 replaced, 0 deleted"]);
     assert_eq!(described(&ranch, "will").await, expected);
 }

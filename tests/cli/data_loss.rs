@@ -46,6 +46,30 @@ async fn a_purge_loses_no_write_that_follows_the_archive() {
 }
 
 #[tokio::test]
+async fn an_in_place_restore_archives_what_the_history_cannot_keep() {
+    let shell = Shell::start().await;
+    let restore = "ranch restore ../backups --tenant will --in-place";
+    shell.save("../old", "old ".repeat(150_000));
+    shell.save("../new", "new ".repeat(150_000));
+    shell.out("ranch write big < ../old && ranch backup ../backups && ranch write late oats").await;
+    assert!(shell.notices(restore).await.contains("ranch revert"));
+    assert_eq!(shell.out("ls").await, "", "the history suffices");
+
+    for limit in ["--quota-mb 1", "--quota-mb none --history 0"] {
+        shell.out(&format!("ranch tenant set will {limit} && ranch write big < ../new")).await;
+        shell.out("ranch write late oats").await;
+        let nowhere = format!("mkdir gone; cd gone; rmdir ../gone; {restore}");
+        let nowhere = nowhere.replace("../backups", "\"$OLDPWD/../backups\"");
+        shell.fails(&nowhere, "nothing was changed").await;
+        assert!(shell.notices(restore).await.contains("archived tenant will"), "{limit}");
+        shell.out("ranch read big | cmp - ../old && ! ranch read late").await;
+        shell.out("unset RANCH_KEY; ranch import will-before-restore-*.tar --update").await;
+        assert_eq!(shell.out("ranch read big | cmp - ../new && ranch read late").await, "oats");
+        shell.out("rm *.tar").await;
+    }
+}
+
+#[tokio::test]
 async fn no_file_gets_a_name_that_promises_another_format() {
     let shell = Shell::start().await;
     shell.out("ranch write notes/todo hay").await;

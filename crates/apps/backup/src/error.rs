@@ -219,6 +219,11 @@ pub enum BackupError {
     NotInRanch { tenant: String },
     #[error("tenant {tenant} is disabled: enable it first with `ranch tenant restore {tenant}`")]
     TenantDisabled { tenant: String },
+    #[error(
+        "the history of tenant {tenant} cannot undo this restore, and its archive has failed: \
+         {reason}. Run the command in a writable directory with enough space; nothing was changed"
+    )]
+    NotArchived { tenant: String, reason: String },
     #[error("tenant {tenant} has just been moved, recovered or deleted: run this command again")]
     TenantMoved { tenant: String },
     #[error(
@@ -324,6 +329,7 @@ impl BackupError {
                 | Self::OnlyMarked { .. }
                 | Self::OtherOrigin { .. }
                 | Self::NotInRanch { .. }
+                | Self::NotArchived { .. }
                 | Self::OfTenant { .. }
         )
     }

@@ -12,6 +12,7 @@ mod preflight;
 mod rules;
 
 use chrono::{DateTime, SecondsFormat};
+use futures_util::future::LocalBoxFuture;
 use ranch_api::admin::{ExportPiece, ExportedTenant, ShardExport};
 use ranch_http_client::ClientError;
 use ranch_http_client::api::{
@@ -42,6 +43,9 @@ const BATCH_OPS_MAX: usize = 1_000;
 /// Bytes of contents from which the writes that were read so far are sent.
 const PENDING_BYTES_MAX: usize = 4 << 20;
 
+/// Archives the tenant, which is at the given revision. Returns the file, or why that has failed.
+pub type Archiver = Box<dyn Fn(u64) -> LocalBoxFuture<'static, Result<String, String>>>;
+
 pub struct InPlaceOptions {
     pub repository: RepositoryOptions,
     pub backup: BackupChoice,
@@ -55,6 +59,8 @@ pub struct InPlaceOptions {
     pub dry_run: bool,
     /// Maximum write rate; 0 for no limit.
     pub rate_mb_s: f64,
+    /// Runs before the first change, unless the history can undo the restore.
+    pub archiver: Option<Archiver>,
 }
 
 /// Numbers of scrolls by what happened to them.
@@ -82,6 +88,8 @@ pub struct InPlaceSummary {
     pub undo_at: u64,
     /// Whether the history still has all versions of that revision, as far as the ranch tells.
     pub can_undo: bool,
+    /// The file with the tenant as it was, if its history might not have kept that.
+    pub archive: Option<String>,
 }
 
 pub async fn restore_in_place(
@@ -148,12 +156,20 @@ async fn restore(
         cleared_loss: false,
         undo_at,
         can_undo: record.history_s != Some(0),
+        archive: None,
     };
     if options.dry_run {
         return Ok(summary);
     }
     if !record.enabled {
         return Err(BackupError::TenantDisabled { tenant: name.clone() });
+    }
+    // The archive follows the comparison, so it has every version that the plan can replace.
+    if let Some(archiver) = &options.archiver
+        && !preflight::is_undoable(api, &record, &plan).await?
+    {
+        let failed = |reason| BackupError::NotArchived { tenant: name.clone(), reason };
+        summary.archive = Some(archiver(undo_at).await.map_err(failed)?);
     }
     let transfers = Transfers::new(&api.scrolls(name)).await?;
     api.record_in_place(name, Some(&source.backup.digest)).await?;

@@ -44,7 +44,7 @@ pub use catalog::Origin;
 pub use console::Console;
 pub use encryption::EncryptionKey;
 pub use error::BackupError;
-pub use in_place::{InPlaceOptions, InPlaceSummary};
+pub use in_place::{Archiver, InPlaceOptions, InPlaceSummary};
 pub use operations::{
     abandon_restore, back_up, forget, list, prune_only, restore, restore_in_place, run_due,
     schedule, verify,

@@ -143,6 +143,7 @@ fn an_in_place_restore_deletes_nothing_unless_it_can_finish() {
             include_expiring: false,
             allow_other_origin: false,
             dry_run: false,
+            archiver: None,
             rate_mb_s: 0.0,
         };
         let set_free_bytes = async |bytes| {

@@ -11,6 +11,9 @@ use ranch_proto::{Coordinate, backup};
 use super::rules::{Outcome, Rules};
 use crate::error::BackupError;
 
+/// Bytes that a version takes in the history, apart from its contents.
+const VERSION_BYTES: u64 = 128;
+
 #[derive(Debug, Default)]
 pub struct Plan {
     /// With the current revisions.
@@ -27,6 +30,8 @@ pub struct Plan {
     pub conflicts: Vec<Address>,
     /// Bytes that count against the quota afterwards.
     pub storage_bytes: u64,
+    /// Bytes that the changes add to the history, at most.
+    pub history_bytes: u64,
     /// The largest text and the largest file among the writes, with their sizes.
     pub largest_text: Option<(Address, u64)>,
     pub largest_file: Option<(Address, u64)>,
@@ -167,6 +172,9 @@ impl<F: AsyncFn(usize) -> Result<Vec<BackupScroll>, BackupError>> Planner<F> {
         let afterwards = if outcome == Outcome::Restored { stored } else { current };
         let cost = |it: &BackupScroll| backup::cost(it) + name_cost(&it.phext, &it.coordinate);
         self.plan.storage_bytes += afterwards.map_or(0, cost);
+        if outcome == Outcome::Restored {
+            self.plan.history_bytes += VERSION_BYTES + current.map_or(0, cost);
+        }
         outcome
     }
 }

@@ -1,14 +1,39 @@
-//! Checks that an in-place restore can finish. It begins with its deletions, so a refused write
-//! would leave the tenant with less than before.
+//! Checks that an in-place restore can finish, and can be undone. It begins with its deletions, so
+//! a refused write would leave the tenant with less than before.
 
 use std::io::{self, Read as _};
 
 use ranch_http_client::api::{SMALL_BYTES, Transfers};
 use ranch_proto::schema::TenantRecord;
 
-use super::plan::Plan;
+use super::plan::{Plan, WriteKind};
 use crate::api::Api;
 use crate::error::BackupError;
+
+/// Minimum retention that leaves time for an undo, in seconds.
+const RETENTION_S_MIN: u64 = 86_400;
+/// The smallest history budget of a tenant without a quota, in bytes.
+const BUDGET_BYTES_MIN: u64 = 64 << 20;
+
+/// Whether the history keeps all that the plan deletes or replaces. The budget here is a lower
+/// bound of the one in docs/explanation/history.md.
+pub async fn is_undoable(
+    api: &Api,
+    record: &TenantRecord,
+    plan: &Plan,
+) -> Result<bool, BackupError> {
+    if plan.deletions.is_empty() && plan.writes.iter().all(|it| it.kind == WriteKind::Create) {
+        return Ok(true);
+    }
+    let Some(now) = api.scrolls(&record.id).usage().await?.storage else { return Ok(false) };
+    let used = now.used_bytes.max(plan.storage_bytes) + now.upload_bytes;
+    let budget = match record.quota_bytes {
+        Some(quota) => quota.saturating_sub(used).saturating_add(quota / 10),
+        None => now.used_bytes.max(BUDGET_BYTES_MIN),
+    };
+    Ok(record.history_s.is_none_or(|seconds| seconds >= RETENTION_S_MIN)
+        && now.history_bytes + plan.history_bytes <= budget)
+}
 
 /// A dry run skips the checks that write.
 pub async fn check(

@@ -1,6 +1,6 @@
 //! `ranch tenant` manages tenants through the admin endpoints.
 
-mod archive;
+pub mod archive;
 mod change;
 pub mod keys;
 mod loss;

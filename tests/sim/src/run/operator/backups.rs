@@ -151,6 +151,7 @@ pub(super) async fn in_place(backup: Option<String>, id: &str) -> Result<bool, F
         include_expiring: false,
         allow_other_origin: false,
         dry_run: false,
+        archiver: None,
         rate_mb_s: 0.0,
     };
     repeat(async |api| match ranch_backup::restore_in_place(api, &options).await {

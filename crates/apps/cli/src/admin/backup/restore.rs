@@ -2,10 +2,11 @@
 
 use clap::Args;
 use ranch_backup::{
-    Abandoned, Api, BackupChoice, BackupError, DamagedTenant, InPlaceOptions, InPlaceSummary,
-    Location, RestoreOptions, RestoreSummary, TenantSelection, parse_rate,
+    Abandoned, Api, Archiver, BackupChoice, BackupError, DamagedTenant, InPlaceOptions,
+    InPlaceSummary, Location, RestoreOptions, RestoreSummary, TenantSelection, parse_rate,
 };
 use ranch_connection::options::AdminArgs;
+use ranch_http_client::Http;
 use ranch_http_client::api::admin::add_key;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_terminal::notice;
@@ -13,7 +14,7 @@ use serde_json::json;
 
 use super::repository::{CONSOLE, RepositoryArgs, location};
 use crate::account::login::invitation;
-use crate::admin::tenant::parse_tenant_id;
+use crate::admin::tenant::{archive, parse_tenant_id};
 use crate::error::CliError;
 use crate::output;
 
@@ -92,6 +93,7 @@ pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
     let options = match selection {
         Some(selection) if args.in_place => {
             let options = InPlaceOptions {
+                archiver: Some(archiver(http, selection.name.clone())),
                 repository,
                 backup,
                 selection,
@@ -137,6 +139,22 @@ pub async fn restore(args: RestoreArgs) -> Result<(), CliError> {
         notice(&format!("run this on each laptop, where Enter keeps the key:\n  {command}"));
     }
     report_damaged(&done)
+}
+
+/// Archives a tenant into the working directory.
+fn archiver(http: Http, id: String) -> Archiver {
+    Box::new(move |revision| {
+        let (http, id) = (http.clone(), id.clone());
+        Box::pin(async move {
+            let file = format!("{id}-before-restore-{revision}.tar");
+            archive::save(&http, &id, file.as_ref()).await.map_err(|error| error.to_string())?;
+            notice(&format!(
+                "archived tenant {id}, because its history may not keep what the restore replaces; \
+                 to get that back, run `ranch import {file} --update`"
+            ));
+            Ok(file)
+        })
+    })
 }
 
 fn report_abandoned(Abandoned { backups, tenants }: &Abandoned) -> Result<(), CliError> {
@@ -186,9 +204,9 @@ fn report_in_place(done: &InPlaceSummary) -> Result<(), CliError> {
     if done.cleared_loss {
         notice(&format!("tenant {tenant} no longer has the mark of a loss"));
     }
-    if !done.can_undo && changes > 0 {
+    if !done.can_undo && changes > 0 && done.archive.is_none() && !done.dry_run {
         notice("this cannot be undone, because the history has dropped earlier versions");
-    } else if changes > 0 && !done.dry_run {
+    } else if done.can_undo && changes > 0 && !done.dry_run {
         notice(&format!(
             "to undo this, run with a key of the tenant: ranch revert -r --all --at {undo_at}"
         ));

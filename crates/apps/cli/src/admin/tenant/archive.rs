@@ -71,22 +71,8 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     if let Some(extension) = file_name::other_format(&file, &["tar"]).filter(|_| to.is_file()) {
         return Err(ArchiveError::Extension { id: args.id, path: file, extension }.into());
     }
-    let path = format!("/api/v2/admin/tenants/{}/archive", args.id);
-    let call = Call::get(path, format!("archiving tenant {}", args.id));
-    let receipt = Receipt::prepare(&http, &args.id, &call.what).await?;
-    let mut attempts = Attempts::new(&http, &call);
-    let has_scrolls = loop {
-        match download(&http, &call, &args.id, &mut to).await {
-            // Bytes that went into a pipe cannot be taken back.
-            Err(CliError::Client(error)) if to.is_file() || to.bytes() == 0 => {
-                attempts.retry(error).await?;
-            }
-            downloaded => break downloaded?,
-        }
-        if to.is_file() {
-            to = Destination::open(&file)?;
-        }
-    };
+    let receipt = Receipt::prepare(&http, &args.id, &archive_call(&args.id).what).await?;
+    let has_scrolls = download_with_retries(&http, &args.id, &file, &mut to).await?;
     if !has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
         return Err(ArchiveError::Empty { id: args.id, path: file }.into());
     }
@@ -106,7 +92,40 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns whether the archive has scrolls.
+/// Stores a tenant's archive in a file.
+pub async fn save(http: &Http, id: &str, file: &Path) -> Result<(), CliError> {
+    let mut to = Destination::open(file)?;
+    download_with_retries(http, id, file, &mut to).await?;
+    to.finish()
+}
+
+fn archive_call(id: &str) -> Call {
+    Call::get(format!("/api/v2/admin/tenants/{id}/archive"), format!("archiving tenant {id}"))
+}
+
+/// Returns whether the archive has scrolls. `to` is the opened `file`.
+async fn download_with_retries(
+    http: &Http,
+    id: &str,
+    file: &Path,
+    to: &mut Destination,
+) -> Result<bool, CliError> {
+    let call = archive_call(id);
+    let mut attempts = Attempts::new(http, &call);
+    loop {
+        match download(http, &call, id, to).await {
+            // Bytes that went into a pipe cannot be taken back.
+            Err(CliError::Client(error)) if to.is_file() || to.bytes() == 0 => {
+                attempts.retry(error).await?;
+            }
+            downloaded => return downloaded,
+        }
+        if to.is_file() {
+            *to = Destination::open(file)?;
+        }
+    }
+}
+
 async fn download(
     http: &Http,
     call: &Call,
