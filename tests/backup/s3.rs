@@ -70,6 +70,28 @@ async fn backups_over_https_need_a_trusted_certificate() {
     assert!(!server.keys("secure/backups").await.is_empty());
 }
 
+#[tokio::test]
+async fn a_server_that_can_encrypt_is_asked_to() {
+    let Some(server) = S3Server::launch(Kind::MinioWithKms).await else { return };
+    let is_encrypted = async |key: &str| {
+        let headers = server.curl(&["--head"], &format!("/{key}")).await.unwrap();
+        headers.to_lowercase().contains("x-amz-server-side-encryption: aes256")
+    };
+    server.curl(&["-X", "PUT", "--data", "x"], "/plain").await.unwrap();
+    assert!(!is_encrypted("plain").await);
+    let (ranch, key) = small_ranch("will").await;
+    fill(&ranch, &key, 0..10, 100).await;
+    let url = format!("s3://{BUCKET}/p");
+    for command in ["backup", "backup", "verify"] {
+        stdout(&server.ranch(&ranch, &[command, &url]).output().await.unwrap());
+    }
+    let keys = [server.keys("p/chunks").await, server.keys("p/backups").await].concat();
+    assert!(keys.len() > 4, "{keys:?}");
+    for key in keys {
+        assert!(is_encrypted(&key).await, "{key}");
+    }
+}
+
 /// The reason why locks do not use conditional writes.
 async fn check_conditional_writes(server: &S3Server, kind: Kind) {
     let put = ["-X", "PUT", "--data", "x", "--header", "If-None-Match: *"];

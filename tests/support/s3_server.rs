@@ -32,6 +32,8 @@ pub enum Kind {
     Minio,
     /// With a self-signed certificate.
     MinioWithTls,
+    /// It has a key, but encrypts only on request.
+    MinioWithKms,
     /// Its bucket has versioning, and retains each version for a day.
     MinioWithObjectLock,
 }
@@ -109,6 +111,9 @@ impl S3Server {
                 ("MINIO_UPDATE", "off"),
                 ("MINIO_BROWSER", "off"),
             ]);
+        }
+        if self.kind == Kind::MinioWithKms {
+            command.env("MINIO_KMS_SECRET_KEY", format!("test:{}=", "A".repeat(43)));
         }
         let log = File::create(self.dir.path().join("log")).unwrap();
         self.child = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());

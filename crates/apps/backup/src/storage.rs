@@ -86,6 +86,7 @@ impl Storage {
             Location::Directory(root) => Self::Directory(Directory::new(root.clone())),
             Location::S3(location) => {
                 let s3 = S3::new(location, *patience, *console)?;
+                let s3 = if options.key.is_none() { s3.with_server_encryption() } else { s3 };
                 Self::S3(Arc::new(s3.with_idle_timeout(*idle_timeout)))
             }
         })

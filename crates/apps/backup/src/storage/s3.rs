@@ -2,6 +2,7 @@
 //! parses listings. This module sends the requests, with exponential backoff and jitter.
 
 mod access;
+mod at_rest;
 mod lease;
 mod response;
 mod role;
@@ -10,8 +11,8 @@ mod settings;
 mod versions;
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine;
@@ -55,6 +56,8 @@ pub struct S3 {
     console: Console,
     /// Whether a removal has shown that the provider keeps versions without being asked to.
     keeps_versions: AtomicBool,
+    /// Whether writes ask the server to [encrypt](at_rest); unset until that is decided.
+    requests_encryption: OnceLock<bool>,
 }
 
 /// The source of the credentials that sign requests.
@@ -87,12 +90,27 @@ impl S3 {
         };
         let server = Server::new(endpoint, &trust, console)?;
         let (location, keeps_versions) = (location.clone(), AtomicBool::new(false));
-        Ok(Self { location, bucket, signer, server, patience, console, keeps_versions })
+        Ok(Self {
+            location,
+            bucket,
+            signer,
+            server,
+            patience,
+            console,
+            keeps_versions,
+            requests_encryption: false.into(),
+        })
     }
 
     #[must_use]
     pub fn with_idle_timeout(self, idle_timeout: Duration) -> Self {
         Self { server: self.server.with_idle_timeout(idle_timeout), ..self }
+    }
+
+    /// Asks the server to encrypt the objects, if it can.
+    #[must_use]
+    pub fn with_server_encryption(self) -> Self {
+        Self { requests_encryption: OnceLock::new(), ..self }
     }
 
     pub fn path_of(&self, key: &str) -> PathBuf {
@@ -247,7 +265,8 @@ impl S3 {
     fn put_call(&self, by: &Credentials, key: &str, bytes: &Bytes, only_if_absent: bool) -> Call {
         let object = self.object(key);
         let condition = only_if_absent.then(|| ("if-none-match", "*".to_owned()));
-        with_body(self.bucket.put_object(Some(by), &object), bytes, Vec::from_iter(condition))
+        let headers = condition.into_iter().chain(self.encryption_header()).collect();
+        with_body(self.bucket.put_object(Some(by), &object), bytes, headers)
     }
 
     fn remove_call(&self, by: &Credentials, key: &str) -> Call {

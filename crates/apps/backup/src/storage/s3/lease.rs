@@ -165,7 +165,7 @@ fn contents() -> Bytes {
 /// Creates a lock. Returns `false` if a reader must continue without one.
 async fn create(s3: &S3, key: &str, access: Access) -> Result<bool, BackupError> {
     if access != Access::Read {
-        return s3.put(key, contents()).await.map(|_| true);
+        return s3.put_lock(key, contents()).await.map(|()| true);
     }
     let call = |by: &Credentials| s3.put_call(by, key, &contents(), false);
     let response = s3.send_for(s3.brief_patience(), "write", key, call).await;
