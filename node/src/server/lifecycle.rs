@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use ranch_net::link::{
-    ConfirmedReads, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, Listener, MESSAGE_BYTES_MAX,
+    KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LeaderLinks, Listener, MESSAGE_BYTES_MAX,
 };
 use ranch_net::service::ranch_server::RanchServer;
 use tokio::sync::{oneshot, watch};
@@ -167,7 +167,7 @@ fn request_handler(options: &NodeOptions, handles: &Handles) -> RequestHandler {
         tenant_load: handles.tenant_load.clone(),
         tenant_moves: handles.tenant_moves.clone(),
         verifier: handles.verifier.clone(),
-        reads: ConfirmedReads::new(cluster.links.clone(), directory.clone(), leaders.clone()),
+        leader_links: LeaderLinks::new(cluster.links.clone(), directory.clone(), leaders.clone()),
         scroll_max_bytes: config.limits.scroll_max_bytes,
         file_max_bytes: config.limits.file_max_bytes,
         recovery: handles.recovery.clone(),

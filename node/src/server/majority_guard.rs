@@ -159,7 +159,7 @@ impl RequestHandler {
         let request = Request { body: Some(request::Body::ExpectStop(true)), ..Request::default() };
         let deadline = Instant::now() + self.cluster.links.timeout(node, REPLY_TIMEOUT);
         // A node that misses this is down, or is about to be.
-        let _ = self.reads.call(node, request, deadline).await;
+        let _ = self.leader_links.call(node, request, deadline).await;
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_groups::{Requester, ShardGroup};
-use ranch_net::link::{ConfirmedReads, expiry};
+use ranch_net::link::{LeaderLinks, expiry};
 use ranch_proto::command::{Policy, Sender, Tenure};
 use ranch_proto::parts::FILE_BYTES_MAX;
 use ranch_proto::schema::{
@@ -71,7 +71,7 @@ pub(super) struct RequestHandler {
     pub(super) tenant_load: TenantLoad,
     pub(super) tenant_moves: Arc<MoveReports>,
     pub(super) verifier: Arc<Verifier>,
-    pub(super) reads: ConfirmedReads,
+    pub(super) leader_links: LeaderLinks,
     /// Maximum size of a scroll after an operation.
     pub(super) scroll_max_bytes: u64,
     /// Maximum size of a file that is uploaded in parts.
@@ -168,7 +168,7 @@ impl RequestHandler {
             let group = GroupId(request.group);
             read.confirmation = raft_requests::own_confirmation(&self.groups, group);
         }
-        self.reads.call(node, request, deadline)
+        self.leader_links.call(node, request, deadline)
     }
 
     /// Answers a request, or forwards it if another node leads. Fails at once if this node has no

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ranch_chaos::Client;
 use ranch_config::Config;
-use ranch_net::link::{ConfirmedReads, Lane};
+use ranch_net::link::{Lane, LeaderLinks};
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{
     Confirmation, ListChanges, Request, Vote, read_reply, read_request, reply, request::Body,
@@ -195,7 +195,7 @@ fn a_router_drops_the_reply_of_a_deposed_leader() {
         let (directory, leaders) = (SharedDirectory::default(), LeaderTable::default());
         *directory.write() = ranch.directory(leader);
         leaders.learn(tenant.group, ranch.status(leader, tenant.group).await.term, Some(leader));
-        let reads = ConfirmedReads::new(links, directory, Arc::new(leaders));
+        let reads = LeaderLinks::new(links, directory, Arc::new(leaders));
         let read = async || {
             let reply = reads.call(leader, tenant.get(false), Instant::now() + 2 * BRIEFLY).await;
             reply.map(|reply| text_of(reply.body.unwrap()))

@@ -13,11 +13,11 @@ use tokio::sync::watch;
 
 use super::follower::Follower;
 use super::nearest_node::NearestNode;
-use super::{ConfirmedReads, LinkOptions, Links};
+use super::{LeaderLinks, LinkOptions, Links};
 
 pub struct RemoteShards {
     links: Arc<Links>,
-    reads: ConfirmedReads,
+    leader_links: LeaderLinks,
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
     epochs: watch::Receiver<u64>,
@@ -38,10 +38,10 @@ impl RemoteShards {
         let leaders = Arc::new(LeaderTable::default());
         let nearest = Arc::new(NearestNode::default());
         let follower = Follower::new(&links, &directory, &leaders, &nearest, epoch);
-        let reads =
-            ConfirmedReads::new(Arc::clone(&links), Arc::clone(&directory), Arc::clone(&leaders));
+        let leader_links =
+            LeaderLinks::new(Arc::clone(&links), Arc::clone(&directory), Arc::clone(&leaders));
         let follower = tokio::spawn(follower.run());
-        Self { links, reads, directory, leaders, epochs, nearest, follower }
+        Self { links, leader_links, directory, leaders, epochs, nearest, follower }
     }
 
     #[must_use]
@@ -72,7 +72,7 @@ impl Shards for RemoteShards {
         if let Some(call) = &mut request.record_call {
             call.origin = self.nearest.id();
         }
-        self.reads.call(node, request, deadline)
+        self.leader_links.call(node, request, deadline)
     }
 
     async fn node_status(

@@ -26,7 +26,7 @@ const DISTANT: Duration = Duration::from_millis(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The links of a router to the leaders of shards.
-pub struct ConfirmedReads {
+pub struct LeaderLinks {
     links: Arc<Links>,
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
@@ -46,7 +46,7 @@ struct Question {
     deadline: Instant,
 }
 
-impl ConfirmedReads {
+impl LeaderLinks {
     #[must_use]
     pub fn new(links: Arc<Links>, directory: SharedDirectory, leaders: Arc<LeaderTable>) -> Self {
         Self { links, directory, leaders, ranking: NodeRanking::default() }
