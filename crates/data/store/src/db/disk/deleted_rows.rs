@@ -126,8 +126,13 @@ impl Backlog {
         let are_enough = |spans: &[(GroupAndKind, Span)]| {
             spans.iter().map(|(_, span)| span.bytes).sum::<u64>() >= bytes_min
         };
-        // A few old deletions must not start the compaction in the middle of many new ones.
-        self.waited_ticks = if are_enough(&spans) { self.waited_ticks + 1 } else { 0 };
+        // A few old deletions must not start the compaction in the middle of many new ones. A busy
+        // database has a higher minimum, so a burst of writes only suspends the count.
+        if are_enough(&spans) {
+            self.waited_ticks += 1;
+        } else if urgency != Urgency::Busy {
+            self.waited_ticks = 0;
+        }
         if self.waited_ticks >= urgency.wait_ticks_max() {
             self.waited_ticks = 0;
         } else {
@@ -229,5 +234,23 @@ impl StateStore {
         let bytes: u64 = backlog.rows.0.values().map(|span| span.bytes).sum();
         family.push(&[], (bytes + backlog.removed.bytes) as f64);
         family
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bursts_of_writes_do_not_restart_the_wait() {
+        let mut backlog = Backlog::default();
+        let compacted = (1..=300_u32).find(|tick| {
+            let urgency = if tick.is_multiple_of(30) { Urgency::Busy } else { Urgency::Idle };
+            let bytes_min = if urgency == Urgency::Busy { 1_000 } else { 1 };
+            backlog.rows.extend((1, 0), b"a", b"z", 1);
+            let spans = backlog.rows.tick(1);
+            !backlog.take_due(spans, urgency, bytes_min).is_empty()
+        });
+        assert_eq!(compacted, Some(62), "after 60 idle ticks and two busy ones");
     }
 }
