@@ -167,9 +167,9 @@ pub trait Local {
         known: &KnownFolders,
     ) -> Result<Scan, SyncError>;
 
-    /// A left-out folder with notes or private files is not packed if it has at most this number of
-    /// files. It costs little to know their contents, and then deleting one holds back no new file
-    /// but its copy.
+    /// A left-out folder with at most this number of files to pack stays unpacked, unless it is a
+    /// build folder without notes and private files. It costs little to know their contents, and
+    /// then deleting one holds back no new file but its copy.
     fn small_folder_files(&self) -> usize {
         256
     }

@@ -166,9 +166,15 @@ pub fn is_in_trash(path: &str) -> bool {
     folders_of(path).any(|folder| canonical(file_name(folder)).starts_with(".trash"))
 }
 
-/// Whether a path is in a folder such as `node_modules`, whose files come and go in bulk.
+/// Whether a folder has a name such as `node_modules`, so that its files come and go in bulk.
+pub fn is_build_folder(folder: &str) -> bool {
+    let name = file_name(folder);
+    GENERATED.split_whitespace().any(|it| it == name)
+}
+
+/// Whether a path is in a [build folder](is_build_folder), at any depth.
 pub fn is_generated(path: &str) -> bool {
-    folders_of(path).any(|folder| GENERATED.split_whitespace().any(|it| it == file_name(folder)))
+    folders_of(path).any(is_build_folder)
 }
 
 /// The last word of a path.

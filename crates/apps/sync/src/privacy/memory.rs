@@ -142,25 +142,9 @@ pub struct Missing<'a> {
     named_excerpts: HashMap<(u64, &'a str), Kind>,
     /// The same files, because an edit may leave no excerpt, and all missing secrets.
     names: HashMap<&'a str, Kind>,
-    /// The files that have just vanished with unknown contents. Any new file of their type may be
-    /// a copy.
-    types: HashMap<FileType, Kind>,
-}
-
-/// What a copy has in common with its original, whatever its name and its contents are.
-#[derive(PartialEq, Eq, Hash)]
-enum FileType {
-    /// The original is a note, and the copy is any text.
-    Text,
-    /// In lower case; empty if the name has none.
-    Extension(String),
-}
-
-impl FileType {
-    fn by_extension(path: &str) -> Self {
-        let extension = names::file_name(path).rsplit_once('.').map_or("", |(_, it)| it);
-        Self::Extension(extension.to_lowercase())
-    }
+    /// The extensions of the files that have just vanished with unknown contents. Any new file with
+    /// one of them may be a copy.
+    extensions: HashMap<String, Kind>,
 }
 
 impl Memory {
@@ -215,11 +199,8 @@ impl Memory {
             let is_unsure = is_gone && mark.may_be_edited && !names::is_generated(path);
             // A scan also misses the files of a huge folder that exceed its budget.
             if is_unsure && local.read_start(path, 1).is_empty() {
-                let types = [Some(FileType::by_extension(path)), is_note.then_some(FileType::Text)];
-                for file_type in types.into_iter().flatten() {
-                    let strongest = missing.types.entry(file_type).or_insert(kind);
-                    *strongest = kind.max(*strongest);
-                }
+                let strongest = missing.extensions.entry(extension(path)).or_insert(kind);
+                *strongest = kind.max(*strongest);
             }
             let has_vanished = is_gone && (is_private || is_note || is_backup || is_unsure);
             if has_vanished && mark.excerpt != 0 {
@@ -421,7 +402,7 @@ impl Missing<'_> {
         let name = names::file_name(path);
         let may_be_guessed = is_new && names::gitignore_folder(path).is_none();
         let named = self.names.get(name).filter(|_| may_be_guessed);
-        if self.samples.is_empty() && self.types.is_empty() {
+        if self.samples.is_empty() && self.extensions.is_empty() {
             return named.copied();
         }
         let may_be_edit = is_new && !self.named_excerpts.is_empty();
@@ -434,13 +415,16 @@ impl Missing<'_> {
             let any = self.excerpts.get(&excerpt).filter(|it| !(it.1 && may_be_new_note));
             any.map(|(kind, _)| kind).max(self.named_excerpts.get(&(excerpt, name)))
         });
-        let is_text = names::is_document(path) || !start.contains(&0);
-        let types = [Some(FileType::by_extension(path)), is_text.then_some(FileType::Text)];
-        let types = types.iter().flatten().filter(|_| may_be_guessed && file.size > 0);
-        let alike = types.filter_map(|file_type| self.types.get(file_type));
+        let alike = self.extensions.get(&extension(path));
+        let alike = alike.filter(|_| may_be_guessed && file.size > 0);
         let equal = self.samples.get(&sample(&start, file.size));
         edited.chain(named).chain(alike).chain(equal).copied().max()
     }
+}
+
+/// A file's extension in lower case; empty if it has none.
+fn extension(path: &str) -> String {
+    names::file_name(path).rsplit_once('.').map_or("", |(_, it)| it).to_lowercase()
 }
 
 /// A hash of a file's size and start. It is 0 for an empty file, which resembles no other.

@@ -65,7 +65,10 @@ impl Protection {
             let top = names::prefixes_of(path).find(|it| tops.contains_key(it)).unwrap_or(path);
             let (count, is_personal) = tops.entry(top).or_default();
             *count += 1;
-            *is_personal |= verdict.kind >= Some(Kind::Private) || names::is_document(path);
+            *is_personal = *is_personal
+                || verdict.kind >= Some(Kind::Private)
+                || names::is_document(path)
+                || !names::is_generated(path);
         }
         let is_worth_it = |top: &&str| !tops[top].1 || tops[top].0 > local.small_folder_files();
         let mut packs = BTreeMap::new();
@@ -110,10 +113,12 @@ impl Protection {
     }
 }
 
-/// Without an id, only its present contents would identify a file that is edited and moved.
+/// Without an id, only its present contents would identify a file that is edited and moved. People
+/// edit notes in place, which changes no folder.
 fn may_pack(trees: &Trees, path: &str, file: &Stat, verdict: &Verdict) -> bool {
     file.id != 0
         && verdict.kind > Some(Kind::Shared)
+        && (!names::is_document(path) || names::is_build_folder(verdict.entry(path)))
         && (verdict.entry(path) != path || verdict.is_by_ignore_file())
         && trees.get(path).is_empty()
         && !is_stopped(trees, path, verdict)

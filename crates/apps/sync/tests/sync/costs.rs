@@ -27,15 +27,19 @@ fn scrolls<F: Syncable>(world: &World<F>) -> Vec<String> {
     world.tenant.borrow().files().into_keys().filter(|it| it != ".gitignore").collect()
 }
 
-/// A note, and an ignored folder with 300 notes in 30 subfolders. Also returns the number of files
+/// A note, and an ignored folder with 300 files in 30 subfolders. Also returns the number of files
 /// outside that folder.
-fn with_ignored_folder(rule_file: &str, top: &str) -> (Rc<World<DiskFolder>>, usize) {
+fn with_ignored_folder(
+    rule_file: &str,
+    top: &str,
+    extension: &str,
+) -> (Rc<World<DiskFolder>>, usize) {
     let world = World::<DiskFolder>::new(0, Naming::default());
     let save = |path: &str, text: &str| world.machines[0].folder.save(path, text.as_bytes(), true);
     assert!(save(rule_file, &format!("{top}/\n")) && save("a.md", "public"));
     for number in 0..300 {
         let text = format!("The file number {number:03} of a package has this one long line.\n");
-        save(&format!("{top}/p{}/lib/{}.md", number / 10, number % 10), &text);
+        save(&format!("{top}/p{}/lib/{}.{extension}", number / 10, number % 10), &text);
     }
     let outside = 1 + usize::from(rule_file == ".gitignore");
     settle(&world, outside);
@@ -45,25 +49,25 @@ fn with_ignored_folder(rule_file: &str, top: &str) -> (Rc<World<DiskFolder>>, us
 #[test]
 fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
     for rule_file in RULE_FILES {
-        let (world, outside) = with_ignored_folder(rule_file, "deps");
+        let (world, outside) = with_ignored_folder(rule_file, "deps", "csv");
         assert_eq!(sync(&world).problems.contains_key("deps"), rule_file == ".gitignore");
         let (folder, at) =
             (&world.machines[0].folder, |it: &str| world.machines[0].folder.path().join(it));
         let copy_out = |from: &str, to: &str| {
             fs::copy(at(from), at(to)).and_then(|_| fs::remove_file(at(from))).unwrap();
         };
-        folder.save("deps/p1/lib/new.txt", b"new", true);
-        folder.save("deps/p2/lib/0.md", b"rewritten", true);
-        folder.save("deps/p3/lib/1.md", b"rewritten too", true);
-        let longer = [fs::read(at("deps/p4/lib/2.md")).unwrap(), b"more".into()].concat();
-        folder.save("deps/p4/lib/2.md", &longer, true);
+        folder.save("deps/p1/lib/new.csv", b"new", true);
+        folder.save("deps/p2/lib/0.csv", b"rewritten", true);
+        folder.save("deps/p3/lib/1.csv", b"rewritten too", true);
+        let longer = [fs::read(at("deps/p4/lib/2.csv")).unwrap(), b"more".into()].concat();
+        folder.save("deps/p4/lib/2.csv", &longer, true);
         settle(&world, outside);
-        assert!(folder.move_file("deps/p1/lib/new.txt", "new.txt"));
-        assert!(folder.move_file("deps/p2/lib/0.md", "renamed.md"));
-        copy_out("deps/p3/lib/1.md", "1.md");
-        copy_out("deps/p4/lib/2.md", "edited.md");
-        copy_out("deps/p5/lib/3.md", "copied.md");
-        fs::hard_link(at("deps/p6/lib/4.md"), at("linked.md")).unwrap();
+        assert!(folder.move_file("deps/p1/lib/new.csv", "new.txt"));
+        assert!(folder.move_file("deps/p2/lib/0.csv", "renamed.md"));
+        copy_out("deps/p3/lib/1.csv", "1.csv");
+        copy_out("deps/p4/lib/2.csv", "edited.md");
+        copy_out("deps/p5/lib/3.csv", "copied.md");
+        fs::hard_link(at("deps/p6/lib/4.csv"), at("linked.md")).unwrap();
         assert!(folder.move_folder("deps/p7", "package"));
         sync(&world);
         assert!(folder.move_folder("deps", "renamed"));
@@ -76,13 +80,13 @@ fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
 #[test]
 fn a_skipped_file_stays_out_if_it_is_rewritten_copied_and_deleted() {
     let cases = [
-        ("deps/p1/lib/0.md", "new.md", "deps/p1/lib/0.md"),
-        ("deps/p1/lib/0.md", "letters/new", "deps/p1/"),
+        ("deps/p1/lib/0.csv", "new.csv", "deps/p1/lib/0.csv"),
+        ("deps/p1/lib/0.csv", "letters/new.csv", "deps/p1/"),
         ("deps/p1/pay.csv", "table.CSV", "deps/"),
     ];
     for (rule_file, (from, to, deleted)) in RULE_FILES.iter().flat_map(|it| cases.map(|c| (it, c)))
     {
-        let (world, outside) = with_ignored_folder(rule_file, "deps");
+        let (world, outside) = with_ignored_folder(rule_file, "deps", "csv");
         let folder = &world.machines[0].folder;
         folder.save("deps/p1/pay.csv", b"1,2", true);
         settle(&world, outside);
@@ -106,10 +110,45 @@ fn a_skipped_file_stays_out_if_it_is_rewritten_copied_and_deleted() {
 }
 
 #[test]
+fn a_note_among_skipped_files_holds_back_its_copies_and_nothing_else() {
+    for rule_file in RULE_FILES {
+        let (world, outside) = with_ignored_folder(rule_file, "deps", "csv");
+        let (folder, note) = (&world.machines[0].folder, "deps/vendor/offer.md");
+        for text in ["first", "rewritten"] {
+            folder.save(note, text.as_bytes(), true);
+            settle(&world, outside + 1);
+        }
+        folder.delete(note);
+        folder.save("b.md", b"public too", true);
+        sync(&world);
+        folder.save("later.html", b"rewritten", true);
+        folder.save("a.md", b"rewritten", false);
+        sync(&world);
+        assert_eq!(scrolls(&world), ["a.md", "b.md"], "{rule_file}");
+        assert_eq!(world.tenant.borrow().files()["a.md"], b"public", "{rule_file}");
+    }
+}
+
+#[test]
+fn a_small_ignored_folder_holds_back_no_file_for_its_extension() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let folder = &world.machines[0].folder;
+    folder.save(".gitignore", b"out/\n", true);
+    folder.save("out/bundle.js", b"built", true);
+    for _ in 0..10 {
+        settle(&world, 2);
+    }
+    folder.delete("out/bundle.js");
+    folder.save("main.js", b"written", true);
+    sync(&world);
+    assert_eq!(scrolls(&world), ["main.js"]);
+}
+
+#[test]
 fn the_files_that_a_build_tool_deletes_hold_back_only_their_copies() {
     for (rule_file, top) in RULE_FILES.iter().flat_map(|it| [(it, "node_modules"), (it, "target")])
     {
-        let (world, outside) = with_ignored_folder(rule_file, top);
+        let (world, outside) = with_ignored_folder(rule_file, top, "md");
         let (folder, path) = (&world.machines[0].folder, format!("{top}/p1/lib/0.md"));
         let longer = [&folder.files()[&path], &b"more"[..]].concat();
         fs::write(folder.path().join(path), &longer).unwrap();
@@ -124,39 +163,39 @@ fn the_files_that_a_build_tool_deletes_hold_back_only_their_copies() {
 
 #[test]
 fn released_and_synced_files_in_an_ignored_folder_keep_syncing() {
-    let (world, _) = with_ignored_folder(".gitignore", "deps");
+    let (world, _) = with_ignored_folder(".gitignore", "vendor", "md");
     let folder = &world.machines[0].folder;
-    folder.save("deps/p1/lib/own.js", b"1", true);
+    folder.save("vendor/p1/lib/own.js", b"1", true);
     sync(&world);
-    folder.set_ignore_file("!/deps/p1/lib/own.js\n!*.css\n");
-    world.write(CLIENT, "deps/p2/lib/theirs.js", b"1");
-    world.write(CLIENT, "deps/p3/lib/0.md", b"a scroll does not replace a left-out file");
+    folder.set_ignore_file("!/vendor/p1/lib/own.js\n!*.css\n");
+    world.write(CLIENT, "vendor/p2/lib/theirs.js", b"1");
+    world.write(CLIENT, "vendor/p3/lib/0.md", b"a scroll does not replace a left-out file");
     sync(&world);
     // The notes beside synced files are worth a notice each.
     settle(&world, 304);
     assert_eq!(sync(&world).withheld, 300);
-    for path in ["deps/p1/lib/own.js", "deps/p2/lib/theirs.js", "deps/p4/lib/new.css"] {
+    for path in ["vendor/p1/lib/own.js", "vendor/p2/lib/theirs.js", "vendor/p4/lib/new.css"] {
         folder.save(path, b"edited", true);
         sync(&world);
         assert_eq!(world.tenant.borrow().files()[path], b"edited");
     }
-    assert!(folder.files()["deps/p3/lib/0.md"].starts_with(b"The file"));
+    assert!(folder.files()["vendor/p3/lib/0.md"].starts_with(b"The file"));
     for number in 0..300 {
-        let path = format!("deps/p{}/lib/{}.md", number / 10, number % 10);
+        let path = format!("vendor/p{}/lib/{}.md", number / 10, number % 10);
         assert!(folder.move_file(&path, &format!("{path}.js")));
     }
     settle(&world, 5);
-    folder.save("deps/p1/lib/own.js", b"again", true);
+    folder.save("vendor/p1/lib/own.js", b"again", true);
     sync(&world);
-    assert_eq!(world.tenant.borrow().files()["deps/p1/lib/own.js"], b"again");
+    assert_eq!(world.tenant.borrow().files()["vendor/p1/lib/own.js"], b"again");
 }
 
 #[test]
 fn a_skipped_file_still_shows_that_a_rule_is_correct() {
-    let (world, _) = with_ignored_folder(".gitignore", "deps");
+    let (world, _) = with_ignored_folder(".gitignore", "vendor", "md");
     let folder = &world.machines[0].folder;
     folder.set_ignore_file("*.pdf\n");
-    folder.save("deps/p9/lib/manual.pdf", b"manual", true);
+    folder.save("vendor/p9/lib/manual.pdf", b"manual", true);
     folder.save("Scan.PDF", b"scan", true);
     settle(&world, 3);
     folder.save("Other.PDF", b"other", true);
