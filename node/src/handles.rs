@@ -232,8 +232,6 @@ fn peer_reports(
     witness: Arc<Witness>,
 ) -> PeerReports {
     let Storage { dir, log, store, disk, .. } = storage;
-    let version_hold = VersionHold::default();
-    version_hold.load(dir);
     PeerReports {
         admission: Arc::new(DiskAdmission::new(node, disk.clone(), log.clone(), store.clone())),
         claims: Arc::default(),
@@ -241,7 +239,7 @@ fn peer_reports(
         link_health: Arc::default(),
         log_positions: Arc::new(LogPositions::open(dir, cluster_id)),
         routers: Arc::default(),
-        version_hold: Arc::new(version_hold),
+        version_hold: Arc::new(VersionHold::load(dir)),
         wall_clocks: Arc::new(WallClocks::new(node, Reading::now())),
         witness,
     }

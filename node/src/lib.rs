@@ -41,7 +41,7 @@ pub use membership::join_client::{AcceptedJoin, Joiner, has_identity, join, requ
 pub use membership::joined_config::{JOINED_FILE, JoinedConfig};
 pub use membership::record::MembershipRecord;
 pub use membership::removed_node::is_marked_lost;
-pub use membership::version_hold::HOLD_FILE;
+pub use membership::version_hold::{GRACE_FILE, HOLD_FILE};
 pub use node::Node;
 pub use options::NodeOptions;
 pub use ranch_store::background::wait_for_threads;

@@ -117,7 +117,7 @@ fn the_previous_release_is_upgraded_and_rolled_back() {
         with_a_client(machines, "desk", || {
             for binary in ["~/new", "~/ranch-binary", "~/new"] {
                 // Without the hold, the version would rise after five seconds.
-                output_of(machines, "desk", &format!("{UPGRADE} {binary} --hold; sleep 12"));
+                output_of(machines, "desk", &format!("{UPGRADE} {binary}; sleep 12"));
                 all_run(machines, binary);
                 assert_eq!(version(), before);
             }

@@ -3,7 +3,7 @@
 //! protocols of that version.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fastrand::Rng;
 use ranch_chaos::Layout;
@@ -180,6 +180,23 @@ async fn the_file_of_an_upgrade_holds_the_version() {
         std::fs::write(file, format!("{OLD_FORMAT}\n")).unwrap();
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_upgrade_holds_the_version_for_a_day() {
+    let mut growing = GrowingRanch::prepare(&Layout::default());
+    growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
+    growing.start(1).await;
+    let file = growing.ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
+    let node = growing.ranch.node(1).unwrap();
+    node.stop(LIMIT).await.unwrap();
+    node.set_env(VERSIONS, None);
+    let end = SystemTime::now() + Duration::from_secs(15);
+    fs::write(&file, OLD_FORMAT.to_string()).unwrap();
+    fs::File::open(file).unwrap().set_modified(end - Duration::from_hours(24)).unwrap();
+    node.start().unwrap();
+    growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
+    assert!(SystemTime::now() > end, "the version has risen too early");
 }
 
 async fn assert_held(hold: fn(&mut ranch_chaos::Ranch)) {

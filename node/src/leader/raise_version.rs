@@ -39,7 +39,7 @@ impl VersionRaiser {
         let newest = upgrade::newest_recorded(cluster);
         let current = cluster.directory().version();
         let is_blocked = || upgrade::blocking_reason(cluster, &self.routers, newest).is_some();
-        let is_held = self.is_held || self.version_hold.get() == current;
+        let is_held = self.is_held || self.version_hold.holds(current);
         if is_held || !is_leader || newest <= current || is_blocked() {
             self.stable = None;
             return None;

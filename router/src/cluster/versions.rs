@@ -91,7 +91,8 @@ pub(super) fn describe(directory: &Directory, cluster: &mut Cluster) {
         cluster.notes.push(format!(
             "the ranch is at cluster version {at} and all nodes support {all}: it is raised when \
              all have been up for some seconds, or with [cluster] hold_version by `ranch upgrade \
-             --finish`; until then every node can return to the previous version"
+             --finish`; until then every node can return to the previous version. After `ranch \
+             upgrade` or `ranch deploy`, it waits for a day or for `ranch upgrade --finish`"
         ));
     } else if all <= at && any > at {
         let behind = cluster.nodes.iter().filter(|node| node.formats.max < any);
