@@ -61,9 +61,12 @@ async fn an_in_place_restore_archives_what_the_history_cannot_keep() {
         let nowhere = format!("mkdir gone; cd gone; rmdir ../gone; {restore}");
         let nowhere = nowhere.replace("../backups", "\"$OLDPWD/../backups\"");
         shell.fails(&nowhere, "nothing was changed").await;
-        assert!(shell.notices(restore).await.contains("archived tenant will"), "{limit}");
+        let notices = shell.notices(restore).await;
+        let undo = notices.lines().find_map(|line| line.split_once("admin key: "));
+        let undo = undo.expect(&notices).1;
         shell.out("ranch read big | cmp - ../old && ! ranch read late").await;
-        shell.out("unset RANCH_KEY; ranch import will-before-restore-*.tar --update").await;
+        shell.fails(undo, "--into").await;
+        shell.out(&format!("unset RANCH_KEY; {undo}")).await;
         assert_eq!(shell.out("ranch read big | cmp - ../new && ranch read late").await, "oats");
         shell.out("rm *.tar").await;
     }

@@ -150,7 +150,8 @@ fn archiver(http: Http, id: String) -> Archiver {
             archive::save(&http, &id, file.as_ref()).await.map_err(|error| error.to_string())?;
             notice(&format!(
                 "archived tenant {id}, because its history may not keep what the restore replaces; \
-                 to get that back, run `ranch import {file} --update`"
+                 to get that back, run with only the admin key: ranch import {file} --update \
+                 --into {id}"
             ));
             Ok(file)
         })
