@@ -33,6 +33,7 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
 async fn a_purge_loses_no_write_that_follows_the_archive() {
     let shell = Shell::start().await;
     let at_home = |line: &str| format!("export RANCH_CONFIG_DIR=$PWD/config; {line}");
+    assert!(shell.notices("ranch tenant archive will").await.contains("cannot remember"));
     shell.out(&at_home("ranch tenant archive will && ranch write late oats")).await;
     shell.fails(&at_home("ranch tenant purge will --yes"), "changed since its last archive").await;
     shell.fails("ranch write later hay", "disabled").await;

@@ -78,8 +78,11 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     }
     let bytes = to.bytes();
     to.finish()?;
-    if let Some(receipt) = receipt {
-        receipt.store();
+    if !receipt.is_some_and(|receipt| receipt.store()) {
+        output::advice(
+            "cannot remember this archive, so a purge will not notice later writes: before a \
+             purge, disable the tenant and archive it again",
+        );
     }
     if file != Path::new("-") {
         let (id, file) = (&args.id, file.display());

@@ -35,11 +35,12 @@ impl Receipt {
         Ok(revision.map(|revision| Self { path, revision }))
     }
 
-    /// An account without a writable home can still archive, but its purge checks nothing.
-    pub fn store(&self) {
+    /// Returns `false` for an account without a writable home, which can still archive.
+    pub fn store(&self) -> bool {
         let text = self.revision.to_string();
-        let _ = atomic_file::create_private_dir(atomic_file::parent(&self.path))
-            .and_then(|()| atomic_file::write(&self.path, text.as_bytes(), atomic_file::PRIVATE));
+        atomic_file::create_private_dir(atomic_file::parent(&self.path))
+            .and_then(|()| atomic_file::write(&self.path, text.as_bytes(), atomic_file::PRIVATE))
+            .is_ok()
     }
 
     /// A receipt that stays affects no other tenant. The directory stays while it has other files.
