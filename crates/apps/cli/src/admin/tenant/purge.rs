@@ -50,13 +50,16 @@ pub async fn run(args: PurgeArgs) -> Result<(), CliError> {
         return Err(CliError::NotConfirmed { tenant: args.id });
     }
     let (http, purge) = (args.admin.http()?.0, admin::purge_call(&args.id));
-    if let Some(receipt) = Receipt::find(&http, &args.id, &purge.what).await? {
-        if !args.force {
-            check_archive(&http, &args.id, &receipt).await?;
-        }
+    let receipt = Receipt::find(&http, &args.id, &purge.what).await?;
+    if let Some(receipt) = receipt.as_ref().filter(|_| !args.force) {
+        check_archive(&http, &args.id, receipt).await?;
+    }
+    let purged = http.ask_json(&purge).await?;
+    // After a failure, the tenant may be enabled again, so the next purge needs the receipt.
+    if let Some(receipt) = receipt {
         receipt.remove();
     }
-    print(&http.ask_json(&purge).await?)
+    print(&purged)
 }
 
 /// Disables the tenant, so that no write can follow the comparison.
