@@ -101,6 +101,10 @@ async fn tenants_are_listed_without_keys() {
 async fn the_cluster_status_has_nodes_shards_and_problems() {
     let router = Router::start().await;
     let cluster = router.client(ADMIN).get("/api/v2/admin/cluster").await.json();
+    let missing = "no backup exists, so a loss of the nodes' disks would be permanent";
+    assert_eq!(cluster["problems"], serde_json::json!([missing]));
+    let router = router.backed_up().await;
+    let cluster = router.client(ADMIN).get("/api/v2/admin/cluster").await.json();
     assert_eq!(cluster["status"], "ok", "{cluster}");
     let node = serde_json::json!({
         "id": 1, "name": "node1", "addr": "127.0.0.1:7101", "pid": 101, "state": "up",
@@ -131,7 +135,7 @@ async fn a_router_is_not_ready_while_its_startup_file_exists() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let mut options = Router::options();
     options.startup_file = Some(file.path().to_owned());
-    let router = Router::with(options).await;
+    let router = Router::with(options).await.backed_up().await;
     let anyone = router.client("");
     anyone.get("/health/ready").await.is(503, "{\"status\":\"not ready\"}");
     let health = anyone.get("/health").await;
@@ -142,7 +146,7 @@ async fn a_router_is_not_ready_while_its_startup_file_exists() {
 
 #[tokio::test]
 async fn health_needs_no_key_and_follows_the_leaders() {
-    let healthy = Router::start().await;
+    let healthy = Router::start().await.backed_up().await;
     let anyone = healthy.client("");
     let live = anyone.get("/health/live").await;
     live.is(200, "{\"status\":\"ok\"}");

@@ -27,7 +27,7 @@ async fn markdown_is_parsed_within_limits() {
 
 #[tokio::test]
 async fn the_overview_counts_only_requests_of_tenants() {
-    let router = Router::start().await;
+    let router = Router::start().await.backed_up().await;
     let (will, admin) = (router.client(WILL), router.client(ADMIN));
     will.post("/api/v2/write/a/b", "x").await;
     will.get("/api/v2/read/a/missing").await;

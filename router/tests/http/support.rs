@@ -119,6 +119,12 @@ impl Router {
         Self { shards, addr, stop: Some(stop), task }
     }
 
+    /// Records a backup. The tenants are older than 36 hours, so its lack is a problem.
+    pub async fn backed_up(self) -> Self {
+        succeed(&self.client(ADMIN), r#"POST admin/backup/result {"stored":true}"#).await;
+        self
+    }
+
     /// A client with a key, or without one if it is empty.
     pub fn client(&self, key: &str) -> Client {
         Client::new(self.addr, key)
