@@ -121,7 +121,8 @@ impl Router {
 
     /// Records a backup. The tenants are older than 36 hours, so its lack is a problem.
     pub async fn backed_up(self) -> Self {
-        succeed(&self.client(ADMIN), r#"POST admin/backup/result {"stored":true}"#).await;
+        let report = r#"POST admin/backup/result {"stored":true}"#;
+        assert_eq!(send(&self.client(ADMIN), report).await.status, 204);
         self
     }
 
