@@ -392,9 +392,9 @@ async fn the_previous_sync_refuses_a_folder_whose_ignored_files_are_skipped() {
     let ranch = Ranch::launch(&previous_binary(), &layout).await.unwrap();
     let line = format!("sync notes / --key {}", ranch.add_tenant("farm").await.unwrap());
     let folder = ranch.dir().join("notes");
-    support::save(&folder, ".ranchignore", "diary/\n");
+    support::save(&folder, ".ranchignore", "logs/\n");
     for day in 0..300 {
-        support::save(&folder, &format!("diary/{day}.md"), format!("day {day}"));
+        support::save(&folder, &format!("logs/{day}.csv"), format!("day {day}"));
     }
     // A sync skips a folder only once the disk's clock has advanced.
     let refusal = async || {
