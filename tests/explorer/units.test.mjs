@@ -286,7 +286,10 @@ test('a few requests find the neighbours in a cube of any size and shape', async
 });
 
 test('links lead to the same notes as in a move', async () => {
-  const shared = new URL('../../crates/text/markdown/tests/notes/resolutions.json', import.meta.url);
+  const shared = new URL(
+    '../../crates/text/markdown/tests/notes/resolutions.json',
+    import.meta.url,
+  );
   const { paths, links: cases } = JSON.parse(await readFile(shared, 'utf8'));
   const request = async () => new Response(paths.join('\n'));
   const names = new Names({ request, json: request }, 'notes');
