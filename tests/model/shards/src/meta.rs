@@ -56,11 +56,16 @@ pub fn directory() -> Directory {
 /// nodes cover the deletion of its rows.
 pub fn apply_command(directory: &mut Directory, command: MetaCommand) -> MetaResult {
     note_applied("meta", command.action.as_ref().unwrap());
-    // Grants and child keys depend on the stamp. Other records get a fixed one, so that responses
-    // do not vary.
+    // Grants, child keys and backups depend on the stamp. Other records get a fixed one, so that
+    // responses do not vary.
     let is_timed = matches!(
         command.action,
-        Some(Action::AddGrant(_) | Action::RenewGrant(_) | Action::AddChildKey(_))
+        Some(
+            Action::AddGrant(_)
+                | Action::RenewGrant(_)
+                | Action::AddChildKey(_)
+                | Action::BackupResult(_)
+        )
     );
     let stamp_ms = if is_timed { ranch_platform::host::unix_time().as_millis() as u64 } else { 0 };
     let mut result = apply_to_directory(directory, command.action.clone(), stamp_ms);
