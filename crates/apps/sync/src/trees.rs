@@ -290,7 +290,7 @@ impl Trees {
         self.forget(from);
     }
 
-    /// Makes the next plan replace the version of one side by that of the other. The new synced
+    /// Makes the next plan replace one side's version with the other side's. The new synced
     /// version has no size, so that this repair does not count as damage.
     pub(crate) fn overrule(&mut self, side: Side, paths: &[&str]) {
         for path in paths {

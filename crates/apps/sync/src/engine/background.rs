@@ -117,7 +117,7 @@ impl Transfers {
         Ok(())
     }
 
-    /// Moves the steps that would hold up notes to the queue, in place of those of the last plan.
+    /// Queues the steps that would delay notes. They replace the steps that the last plan queued.
     pub async fn defer<R: Remote>(
         &mut self,
         folder: &mut SyncedFolder<impl Local>,

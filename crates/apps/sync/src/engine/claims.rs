@@ -149,7 +149,7 @@ async fn read_claims(
     Ok(claims.into_iter().map(|claim| (claim.fingerprint, claim)).collect())
 }
 
-/// `revision` is that of a scroll which an interrupted run has left, or else 0.
+/// If an interrupted run has left the scroll behind, `revision` is its revision. Otherwise it is 0.
 async fn publish_claims(
     tenant: &mut Tenant<impl Remote>,
     own: &[Claim],

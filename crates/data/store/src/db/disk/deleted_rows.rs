@@ -116,7 +116,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// Takes those of the `spans` that have waited long enough, if together they free `bytes_min`.
+    /// Takes the `spans` that have waited long enough, if together they free `bytes_min`.
     fn take_due(
         &mut self,
         mut spans: Vec<(GroupAndKind, Span)>,
