@@ -1,5 +1,6 @@
 //! Tests of the command line: `ranch up`, import and export, and error messages.
 
+mod ambiguity;
 mod bench;
 mod data_loss;
 mod doctor;
