@@ -258,7 +258,8 @@ impl Move {
         }
         let target = target.as_ref().map_or(old.path.into(), Coordinate::name);
         let new = self.after.resolve(path, folders.new).filter(|new| new.path == target);
-        if new.is_some_and(|new| is_as_reliable(link, old, new)) {
+        let is_stranded = leaves_root(path, folders.new) && !leaves_root(path, folders.old);
+        if !is_stranded && new.is_some_and(|new| is_as_reliable(link, old, new)) {
             return None;
         }
         Some(self.spell(link, old, &target, folders.new)).filter(|new| new != path)
@@ -305,8 +306,7 @@ impl Move {
     /// may be created later, or be outside the scope of the key.
     fn without_scroll(&self, link: &Link, folders: Folders<'_>) -> Option<String> {
         let path = link.path.as_str();
-        let ups = path.split('/').filter(|word| *word == "..").count();
-        if path.starts_with('/') || ups > folders.old.matches('/').count() {
+        if path.starts_with('/') || leaves_root(path, folders.old) {
             return None;
         }
         let place = |folder: &str| normalize(&format!("{folder}{path}"));
@@ -316,8 +316,7 @@ impl Move {
         // Any other path may be the name of a note that is somewhere else.
         let follows = target.is_some() && link.spelling.syntax != Syntax::Wiki;
         let target = target.unwrap_or(old);
-        // Other programs do not stop at the root.
-        let is_same = target == place(folders.new) && ups <= folders.new.matches('/').count();
+        let is_same = target == place(folders.new) && !leaves_root(path, folders.new);
         if !(is_relative(path) || is_folder || follows) || is_same {
             return None;
         }
@@ -326,6 +325,11 @@ impl Move {
         let new = relative(folders.new, &target, has_dot);
         Some(if new.is_empty() { "./".to_owned() } else { new })
     }
+}
+
+/// Whether a link in a folder goes up beyond the root. Other programs do not stop there.
+fn leaves_root(path: &str, folder: &str) -> bool {
+    path.split('/').filter(|word| *word == "..").count() > folder.matches('/').count()
 }
 
 /// Whether other programs, too, resolve a link after the move if they did before. GitHub knows only

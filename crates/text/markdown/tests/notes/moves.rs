@@ -79,6 +79,7 @@ fn links_in_a_moved_note_still_lead_to_the_same_places() {
         ),
     ];
     check("p/Plan.md", "a/b/", &cases);
+    check("p/Plan.md", "Plan.md", &[("p/Plan.md", "[a](../c/Vet.md)", "[a](c/Vet.md)")]);
 }
 
 #[test]
