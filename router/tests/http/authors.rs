@@ -122,6 +122,24 @@ async fn an_undo_never_leaves_two_copies_of_a_moved_note() {
 }
 
 #[tokio::test]
+async fn a_shorter_undo_leaves_a_note_that_a_longer_one_has_moved_back() {
+    for last in ["", "PUT write/c will", "DELETE delete/c"] {
+        let (_router, will, anna) = with_anna().await;
+        succeed(&will, "PUT write/a old").await;
+        succeed(&anna, "POST move?from=a&to=b").await;
+        succeed(&anna, "POST move?from=b&to=c").await;
+        if !last.is_empty() {
+            succeed(if last.starts_with("PUT") { &will } else { &anna }, last).await;
+        }
+        for at in [1, 3, 5] {
+            succeed(&will, &format!("POST restore/*?recursive=true&at={at}&by=Anna")).await;
+            let notes = notes(&will).await;
+            assert!(notes.len() == 1 && notes[0][0] == "a", "{last}, at {at}: {notes:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_undo_need_not_select_the_path_at_which_a_moved_note_was_deleted() {
     let (_router, will, anna) = with_anna().await;
     succeed(&will, "PUT write/notes/plan old").await;

@@ -77,6 +77,16 @@ impl Author<'_> {
             && edits.any(|it| !self.has_made(it))
     }
 
+    /// Whether a change is the target of a move before the period, whose source was restored in it.
+    fn has_moved_before_return(&self, change: &Change) -> bool {
+        let (tenant, at) = (self.tenant, self.period.0);
+        let is_move = change.cause == Some("move") && change.revision <= at;
+        change.origin.filter(|_| is_move && self.has_key_of(change)).is_some_and(|left| {
+            let mut changes = tenant.changes_of(&tenant.change(left).place);
+            changes.any(|it| it.revision > at && it.reverts_to.is_some_and(|to| to <= left))
+        })
+    }
+
     fn has_made(&self, change: &Change) -> bool {
         let (at, until) = self.period;
         let is_own = |it: &Change| self.has_key_of(it) && (at + 1..=until).contains(&it.revision);
@@ -119,6 +129,9 @@ impl<'a> Call<'a> {
         let author = Author { tenant, key: self.key, keys, period, selected };
         if tenant.changes.iter().any(|it| author.has_moved_before_edit(it)) {
             return Err(Stop::Unspecified("an edited scroll may move back"));
+        }
+        if tenant.changes.iter().any(|it| author.has_moved_before_return(it)) {
+            return Err(Stop::Unspecified("a scroll may have moved back further"));
         }
         Ok(author)
     }

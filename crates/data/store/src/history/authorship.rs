@@ -14,6 +14,7 @@
 mod journey;
 mod links;
 mod merging;
+mod returned;
 
 use std::collections::BTreeMap;
 
@@ -224,10 +225,13 @@ impl Authorship<'_> {
     fn undoes_both_ends(&self, at: &Address<'_>, work: &Work) -> Result<bool, StateError> {
         let mut barriers = BTreeMap::from([(at.key.to_vec(), (work.barrier, work.undone.clone()))]);
         let mut pending: Vec<_> = work.links.clone().into_iter().collect();
+        if self.has_returned_further(at)? {
+            return Ok(false);
+        }
         while let Some((key, end)) = pending.pop() {
             if !barriers.contains_key(&key) {
                 let other = self.address(&key)?;
-                if !self.past.is_in_scope(&key)? {
+                if !self.past.is_in_scope(&key)? || self.has_returned_further(&other)? {
                     return Ok(false);
                 }
                 let work = self.work(&other)?;

@@ -97,6 +97,7 @@ impl Authorship<'_> {
             || (past.coordinate(&home)?.is_numeric() && !past.coordinate(&end)?.is_numeric())
             || !self.is_selected(&self.address(&home)?)?
             || !self.is_selected(&self.address(&end)?)?
+            || self.has_returned_further(&self.address(&home)?)?
         {
             return Ok(None);
         }
