@@ -1,22 +1,29 @@
 //! The scrolls that a tenant excludes from the model for embeddings.
 //!
-//! The rules have the form of a scope, so they name places. A folder with another name would no
-//! longer be excluded, and the model would get all of its texts. So such a move or copy is refused.
+//! The rules have the form of a scope, so they name places. A folder or scroll with another name
+//! would no longer be excluded, and the model would get its text. So such a move or copy
+//! is refused.
 
 use bytes::Bytes;
 use ranch_api::keys::{KeyRole, ScopeRule};
 use ranch_proto::pattern::as_given;
 use ranch_proto::rename::Rename;
-use ranch_proto::schema::{self, RangeOp, ReadRequest, ScanScrolls, op, read_reply, read_request};
+use ranch_proto::schema::{
+    self, GetScroll, RangeOp, ReadRequest, ScanScrolls, op, read_reply, read_request,
+};
 use ranch_proto::scope::{RULES_MAX, Scope};
 use ranch_proto::{Coordinate, Pattern};
+use ranch_search::has_embed_property;
 
 use crate::forwarding::auth::{Caller, scope};
 use crate::forwarding::forward::TenantLocation;
 use crate::forwarding::{ApiError, Call};
+use crate::notes::source::Source;
 
 /// Scrolls of each rule whose new addresses are checked.
 const CHECKED_MAX: u32 = 1_000;
+/// Bytes at the start of a text that are searched for `ranch_embed`.
+const START_BYTES: usize = 16 << 10;
 
 /// Validates the rules in a field of a request, and omits repeated ones.
 pub fn parse(field: &'static str, rules: &[ScopeRule]) -> Result<Vec<schema::ScopeRule>, ApiError> {
@@ -49,8 +56,7 @@ pub fn check_count(rules: usize) -> Result<(), ApiError> {
     Err(ApiError::BadSearch { field: "embeddings_exclude", reason })
 }
 
-/// Refuses a move or copy of a folder that takes an excluded scroll to a place that is not
-/// excluded. A user who names that scroll itself may do so.
+/// Refuses a move or copy that takes an excluded scroll to a place that is not excluded.
 pub async fn check_transfer(
     call: &Call<'_>,
     caller: &Caller,
@@ -68,30 +74,64 @@ pub async fn check_transfer(
     let (excluded, permissions) =
         (Scope::new(&rules)?, call.app.forward.permissions(caller.shard)?);
     let readable = permissions.as_ref().map_or(&Scope::ALL, |it| it.scope(op::Kind::Read));
+    let is_exposed = |source: &[u8], target: &[u8]| {
+        excluded.contains(&range.phext, source)
+            && readable.contains(&range.phext, source)
+            && !excluded.contains(&range.to_phext, target)
+    };
+    if let Some(listed) = &range.listed {
+        for moved in listed.moves.iter().filter(|it| is_exposed(&it.source, &it.target)) {
+            check_single(call, caller, &range.phext, moved.source.clone()).await?;
+        }
+        return Ok(());
+    }
     let from = as_given(&range.from);
     let named = Coordinate::parse(from).ok().filter(|_| !from.ends_with('/'));
-    let is_exposed = |source: &Coordinate| {
-        let is_open = |target: Coordinate| !excluded.contains(&range.to_phext, &target.to_key());
-        named.as_ref() != Some(source)
-            && readable.contains(&range.phext, &source.to_key())
-            && rename.target(source).is_some_and(is_open)
-    };
     for rule in rules {
         if !Scope::new([&rule])?.may_overlap(&range.phext, rename.pattern()) {
             continue;
         }
-        let sources = sources(call, caller, &range.phext, rename.pattern(), rule).await?;
-        if let Some(source) = sources.iter().find(|source| is_exposed(source)) {
-            // A sync recognizes this refusal by its code, which no other dry run of a move may get.
-            let reason = format!(
-                "{source} is excluded from the search by meaning, and the model would get it at \
-                 its new address; have an administrator exclude that address too, or move single \
-                 scrolls"
-            );
-            return Err(ApiError::NotNow { reason });
+        for source in sources(call, caller, &range.phext, rename.pattern(), rule).await? {
+            let key = source.to_key();
+            if !rename.target(&source).is_some_and(|it| is_exposed(&key, &it.to_key())) {
+                continue;
+            }
+            if named.as_ref() != Some(&source) {
+                return Err(refusal(&source, "move single scrolls that have `ranch_embed`"));
+            }
+            check_single(call, caller, &range.phext, key.into()).await?;
         }
     }
     Ok(())
+}
+
+/// Lets a scroll leave an exclusion only if it decides for itself, or is a file, which the model
+/// never gets.
+async fn check_single(
+    call: &Call<'_>,
+    caller: &Caller,
+    phext: &str,
+    coordinate: Bytes,
+) -> Result<(), ApiError> {
+    let source = Coordinate::from_key(&coordinate).map_err(|_| ApiError::InvalidReply)?;
+    let get = GetScroll { phext: phext.to_owned(), coordinate };
+    let found = Source::new(call, caller)?.with_files().scroll(get).await?.0;
+    let Some(scroll) = found.filter(|it| !it.is_file()) else { return Ok(()) };
+    let text = scroll.text.unwrap_or_default();
+    let start = String::from_utf8_lossy(&text[..text.len().min(START_BYTES)]);
+    if has_embed_property(&start) {
+        return Ok(());
+    }
+    Err(refusal(&source, "first put `ranch_embed: true` or `false` into its front matter"))
+}
+
+/// A sync recognizes this refusal by its code, which no other dry run of a move may get.
+fn refusal(source: &Coordinate, remedy: &str) -> ApiError {
+    let reason = format!(
+        "{source} is excluded from the search by meaning, and the model would get it at its new \
+         address; have an administrator exclude that address too, or {remedy}"
+    );
+    ApiError::NotNow { reason }
 }
 
 /// The first scrolls that both a pattern and a rule select, whatever the caller may read.

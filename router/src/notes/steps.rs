@@ -406,8 +406,7 @@ impl Operation {
     }
 
     async fn check_exclusions(&self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
-        // A list names each scroll, and its user may move an excluded one.
-        if matches!(self.op.kind(), Kind::Move | Kind::Copy) && self.op.listed.is_none() {
+        if matches!(self.op.kind(), Kind::Move | Kind::Copy) {
             Box::pin(exclusions::check_transfer(call, caller, &self.op)).await?;
         }
         Ok(())

@@ -23,7 +23,12 @@ async fn excluded_folders_stay_excluded() {
     assert!(!paths(&farm.settled("horse").await).contains(&"home/private/old"));
     assert_eq!(paths(&farm.search(key, "morning&limit=1").await), ["home/private/old"]);
 
-    for command in ["mv home/private diary", "mv home/ villa/", "cp home/private/ diary/"] {
+    for command in [
+        "mv home/private diary",
+        "mv home/ villa/",
+        "cp home/private/ diary/",
+        "mv home/private/new old/",
+    ] {
         let message = refusal(&cli(&farm.ranch, key, command.split(' ')).await);
         assert!(message.contains("home/private/new is excluded"), "{message}");
     }
@@ -34,9 +39,12 @@ async fn excluded_folders_stay_excluded() {
     farm.settled("pony").await;
     assert_eq!(farm.model.take("passage: "), [MACHINES, HORSES]);
 
+    farm.write(key, &[("villa/private/old", &format!("---\nranch_embed: true\n---\n{HORSES}"))])
+        .await;
     farm.run("mv villa/private/old public").await;
     assert_eq!(paths(&farm.settled("horse").await)[0], "public");
-    assert_eq!(farm.model.take("passage: "), [HORSES]);
+    let sent = farm.model.take("passage: ");
+    assert!(sent.len() == 1 && sent[0].contains(HORSES), "{sent:?}");
     let typo =
         cli(&farm.ranch, key, "tenant set will --embeddings-include vlila/".split(' ')).await;
     assert!(refusal(&typo).contains("rules that the tenant has"));
@@ -60,6 +68,13 @@ async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
     assert_refused(&sync().await, &["diary/new.md: private has notes that are excluded"]);
     farm.run("tenant set will --embeddings-exclude diary/").await;
     stdout(&sync().await);
+    for name in ["a.md", "c.md"] {
+        fs::rename(vault.join("diary").join(name), vault.join(name)).unwrap();
+    }
+    assert_refused(
+        &sync().await,
+        &["a.md: diary/a.md is excluded", "c.md: diary/c.md is excluded"],
+    );
     farm.settled("pony").await;
     assert!(farm.model.take("passage: ").is_empty());
 }

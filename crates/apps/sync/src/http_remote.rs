@@ -348,7 +348,7 @@ impl Remote for HttpRemote {
     }
 
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {
-        match self.request_move(&format!("{from}/"), &format!("{to}/"), true).await {
+        match self.request_move(from, to, true).await {
             // A dry run waits for no other operation, so only an exclusion has this code.
             Err(error) if error.has_code("not-now") => Ok(true),
             tried => separate(tried).map(|_| false),

@@ -217,7 +217,7 @@ pub trait Remote {
     /// Moves single scrolls, all or none. Returns false if it moves none, for whatever reason.
     async fn rename_each(&mut self, moves: &[(&str, &str)]) -> Result<bool, ClientError>;
 
-    /// Whether the move of a folder would end its exclusion from the search by meaning.
+    /// Whether a [rename](Self::rename) would end an exclusion from the search by meaning.
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError>;
 
     /// Writes a scroll and deletes it, so that only the history has it. A refusal is no error.

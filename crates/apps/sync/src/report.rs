@@ -166,6 +166,12 @@ pub enum Problem {
          them in {to}. Have an administrator exclude that folder too, or move the notes back"
     )]
     Excluded { from: String, to: String },
+    #[error(
+        "{from} is excluded from the search by meaning, and the model would get it as {to}. Have \
+         an administrator exclude that path too, or move the note back and sync it with \
+         `ranch_embed: true` or `false` in its front matter first"
+    )]
+    ExcludedNote { from: String, to: String },
     #[error("its transfer has stopped, and the next sync continues it: {reason}")]
     Interrupted { reason: String },
     #[error("the downloaded bytes differ from those in the ranch; check your proxy and your disk")]

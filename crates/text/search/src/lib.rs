@@ -80,7 +80,8 @@ pub use json::json_member;
 pub use language::{Language, UnknownLanguage};
 pub use parse::{has_exclusion, with_prefix};
 pub use passages::{
-    EMBEDDED_BYTES_MAX, ITEM_FIELD, ModelInput, PASSAGE_BYTES_MAX, Passage, RULES_VERSION, passages,
+    EMBEDDED_BYTES_MAX, ITEM_FIELD, ModelInput, PASSAGE_BYTES_MAX, Passage, RULES_VERSION,
+    has_embed_property, passages,
 };
 pub use pieces::{estimate_tokens, halves, pieces};
 pub use plan::{Mode, Plan, Request};

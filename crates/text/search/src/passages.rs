@@ -13,6 +13,7 @@ use ranch_front_matter::{Note, properties};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::json;
+pub use selection::has_embed_property;
 use selection::{Selection, select};
 
 /// Changes with the rules that decide what the model gets. All scrolls are then compared with

@@ -247,6 +247,11 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
         };
         self.folder.end_intents();
         let Some(result) = result else { return Ok(false) };
+        if let (None, [(from, to)], Err(Failure::Changed)) = (folders, moves, &result)
+            && self.tenant.remote.would_expose(from, to).await?
+        {
+            self.folder.holds.folders.push(FolderMove::new(from, to));
+        }
         for &(from, to) in moves {
             match result {
                 Ok(()) => {

@@ -296,17 +296,18 @@ fn the_rename_of_an_excluded_folder_waits_until_its_new_name_is_excluded() {
 }
 
 #[test]
-fn a_single_note_may_leave_an_excluded_folder() {
-    let setup = Setup::new(&["private/a.md"]);
-    setup.0.tenant.borrow_mut().excluded.push("private".to_owned());
-    setup.rename("private/a.md", "public/a.md");
-    setup.sync(&[0, 1]);
-    setup.assert_everywhere(&["public/a.md"]);
-
-    setup.0.write(0, "private/b.md", b"b");
-    setup.sync(&[0]);
-    setup.0.tenant.borrow_mut().rename("private/b.md", "shared/b.md").unwrap();
-    setup.0.write(0, "private/new.md", b"new");
-    setup.sync(&[0, 1]);
-    setup.assert_everywhere(&["private/new.md", "public/a.md", "shared/b.md"]);
+fn a_single_note_waits_until_its_new_path_is_excluded() {
+    for (notes, is_rewritten) in [(1, false), (1, true), (2, false), (2, true)] {
+        let notes = &["private/a.md", "private/b.md"][..notes];
+        let setup = Setup::new(notes);
+        setup.0.tenant.borrow_mut().excluded.push("private".to_owned());
+        setup.rename("private/a.md", "old/a.md");
+        assert!(!is_rewritten || setup.0.machines[0].folder.save("old/a.md", b"edited", false));
+        let problems = setup.sync(&[0, 0]).problems;
+        assert!(matches!(problems["old/a.md"], Problem::ExcludedNote { .. }), "{problems:?}");
+        assert_eq!(setup.scrolls(), notes);
+        setup.0.tenant.borrow_mut().excluded.push("old".to_owned());
+        assert!(setup.sync(&[0]).problems.is_empty());
+        assert_eq!(setup.0.tenant.borrow().files(), setup.0.machines[0].folder.files());
+    }
 }

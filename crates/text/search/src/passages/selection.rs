@@ -3,6 +3,8 @@
 //! A text says this with its property `ranch_embed`, so the decision follows it through moves,
 //! copies, backups and exports. A value that is not understood excludes the whole text.
 
+use ranch_front_matter::{Note, properties};
+
 use super::ITEM_FIELD;
 use super::opt_out::opts_out;
 use crate::json::{self, children};
@@ -55,6 +57,16 @@ pub(super) fn select(text: &str) -> Selection<'_> {
         }
         Some(_) => nothing,
     }
+}
+
+/// Whether a text says itself what the model may get of it.
+pub fn has_embed_property(text: &str) -> bool {
+    let text = text.trim_ascii_start();
+    if text.starts_with('{') {
+        return children(text).any(|(name, _)| name == PROPERTY);
+    }
+    let found = properties(Note::split(text).yaml).unwrap_or_default();
+    found.iter().any(|it| it.name.eq_ignore_ascii_case(PROPERTY))
 }
 
 fn is_checkpoint(object: &str) -> bool {

@@ -181,7 +181,7 @@ impl Tenant {
         let to = if enters { format!("{to}/{name}") } else { to.to_owned() };
         let target = |source: &str| format!("{to}{}", &source[from.len()..]);
         let is_taken = sources.iter().any(|source| files.contains_key(&target(source)));
-        if sources.is_empty() || is_taken || is_source(&&to) {
+        if sources.is_empty() || is_taken || is_source(&&to) || self.would_expose(from, &to) {
             return Err(Failure::Changed);
         }
         let moved = FolderMove::new(from.trim_end_matches('/'), to.trim_end_matches('/'));
@@ -203,6 +203,7 @@ impl Tenant {
             self.check_scope(from).and(self.check_scope(to)).is_ok()
                 && self.read(from).is_some()
                 && self.read(to).is_none()
+                && !self.would_expose(from, to)
         };
         let is_accepted = self.records_folders && moves.iter().all(is_possible);
         for (from, to) in moves.iter().filter(|_| is_accepted) {
@@ -219,9 +220,13 @@ impl Tenant {
     }
 
     pub fn would_expose(&self, from: &str, to: &str) -> bool {
+        if self.excluded.is_empty() {
+            return false;
+        }
         let is_excluded = |path: &str| self.excluded.iter().any(|folder| is_inside(path, folder));
         let files = self.files();
-        let mut sources = files.keys().filter(|path| is_inside(path, from) && is_excluded(path));
+        let is_source = |path: &str| path == from || is_inside(path, from.trim_end_matches('/'));
+        let mut sources = files.keys().filter(|path| is_source(path) && is_excluded(path));
         sources.any(|path| !is_excluded(&format!("{to}{}", &path[from.len()..])))
     }
 
