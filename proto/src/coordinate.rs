@@ -27,7 +27,9 @@ pub(crate) use key::{
 pub use named::NamedCoordinate;
 pub use parse::BoundedText;
 pub(crate) use parse::{is_arm_separator, legacy, unescape};
-pub use path::{PATH_BYTES_MAX, PATH_MARK, PathCoordinate, PathError, WORD_BYTES_MAX, WORDS_MAX};
+pub use path::{
+    PATH_BYTES_MAX, PATH_MARK, PathCoordinate, PathError, WORD_BYTES_MAX, WORDS_MAX, original_name,
+};
 pub(crate) use path::{
     check as check_path, composed, looks_numeric, normalized as normalized_path,
 };

@@ -148,6 +148,14 @@ fn is_numeral(character: char) -> bool {
     character.is_numeric() && !matches!(u32::from(character), 0x1246f | 0x12475..=0x12686)
 }
 
+/// The name of the file of which a sync has made this conflict copy, or else the name.
+#[must_use]
+pub fn original_name(name: &str) -> Cow<'_, str> {
+    let parts = name.split_once(" (conflict ");
+    let parts = parts.and_then(|(stem, rest)| Some([stem, rest.rsplit_once(')')?.1]));
+    parts.map_or(name.into(), |parts| parts.concat().into())
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use chrono::NaiveDate;
 pub use ranch_merge::{has_extension, is_document};
 use ranch_proto::coordinate::WORD_BYTES_MAX;
+pub use ranch_proto::coordinate::original_name;
 use regex_automata::meta::Regex;
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
@@ -247,11 +248,4 @@ pub fn copied_from(path: &str) -> impl Iterator<Item = (&str, String)> {
 fn without_copy_prefix(name: &str) -> Option<String> {
     let (start, rest) = name.split_at_checked(COPY_PREFIX.len())?;
     (start.eq_ignore_ascii_case(COPY_PREFIX) && !is_conflict_copy(name)).then(|| rest.to_owned())
-}
-
-/// The name of the file of which this one is a [conflict copy](conflict_names), or else the name.
-pub fn original_name(name: &str) -> Cow<'_, str> {
-    let parts = name.split_once(" (conflict ");
-    let parts = parts.and_then(|(stem, rest)| Some([stem, rest.rsplit_once(')')?.1]));
-    parts.map_or(name.into(), |parts| parts.concat().into())
 }
