@@ -58,6 +58,7 @@ async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
     let farm = Farm::start(1).await;
     farm.run("tenant set will --embeddings-exclude private/").await;
     farm.write(&farm.key, &[("private/a.md", DIARY), ("private/b.md", HORSES)]).await;
+    farm.run("tenant set will --embeddings-exclude Journal.md").await;
     let vault = farm.ranch.dir().join("folders/vault");
     let sync =
         async || cli(&farm.ranch, &farm.key, ["sync", vault.to_str().unwrap(), "--init"]).await;
@@ -65,6 +66,7 @@ async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
     fs::rename(vault.join("private"), vault.join("diary")).unwrap();
     fs::rename(vault.join("diary/b.md"), vault.join("diary/c.md")).unwrap();
     fs::write(vault.join("diary/new.md"), MACHINES).unwrap();
+    fs::write(vault.join("Journal (conflict 2026-01-31 1a2b3c).md"), DIARY).unwrap();
     assert_refused(&sync().await, &["diary/new.md: private has notes that are excluded"]);
     farm.run("tenant set will --embeddings-exclude diary/").await;
     stdout(&sync().await);
