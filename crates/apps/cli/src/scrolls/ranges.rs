@@ -91,7 +91,8 @@ pub enum RangeError {
     #[error(
         "the undo is incomplete: for each kept or missed scroll, see who changed it with `ranch \
          history PATH --long`, and then edit it, run `ranch revert PATH --at REVISION`, or keep \
-         it with `ranch touch PATH --ttl 0`"
+         it with `ranch touch PATH --ttl 0`. If the key has moved such a scroll, first repeat \
+         this command"
     )]
     IncompleteUndo,
     #[error(
