@@ -14,7 +14,7 @@ secret:
 # By default, the number of shards follows the nodes and their processors.
 shards:
 replicas:
-# With true, the cluster keeps its version until `ranch upgrade --finish`, so you can roll back.
+# With true, you can roll an upgrade back until `ranch upgrade --finish`, and not only for a day.
 holdVersion:
 # Further settings of ranch.toml, other than [[node]].
 config:

@@ -74,6 +74,8 @@ pub enum Limit {
     LogCacheBytes,
     /// Size of a segment file of the log, in bytes.
     SegmentBytes,
+    /// Time for which an upgraded cluster keeps its version, in milliseconds.
+    RollbackMs,
     /// The newest format that the binary supports. Lowering it simulates an earlier release.
     Format,
 }

@@ -318,7 +318,6 @@ impl Deployment<'_> {
         }
         let (binary, cluster_version) = (self.binary, status.cluster_version);
         let rollout = Rollout { rolling, binary, nodes: &nodes, cluster_version };
-        Box::pin(rollout.hold_version(&self.fleet.remote, ranch_node::GRACE_FILE)).await?;
         Box::pin(rollout.run_jobs(&self.fleet.remote, &[])).await
     }
 

@@ -19,7 +19,7 @@ use ranch_connection::local::{LocalConfig, is_this_machine};
 use ranch_connection::options::AdminArgs;
 use ranch_http_client::{Call, Http};
 use ranch_machines::ssh::Ssh;
-use ranch_node::{GRACE_FILE, HOLD_FILE};
+use ranch_node::HOLD_FILE;
 use ranch_platform::atomic_file;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_proto::versions::VersionRange;
@@ -205,18 +205,17 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
         return output::report(&plan, "dry run: nothing was changed");
     }
     let cluster_version = status.cluster_version;
-    let hold_file = if args.hold { HOLD_FILE } else { GRACE_FILE };
     let rollout = Rollout { rolling, binary: &binary, nodes: &nodes, cluster_version };
-    // A restart command gives no access to the nodes' files.
-    let holds = rollout.raises_version() && args.restart.is_none();
+    let raises_version = binary.versions.formats.max > cluster_version;
+    let holds = raises_version && args.hold;
     match method {
         Method::Distribute(ssh) => {
             let remote = Remote::new(ssh, &binary, args.wait_s);
-            Box::pin(rollout.distribute(&remote, &routers, hold_file)).await?;
+            Box::pin(rollout.distribute(&remote, &routers, holds)).await?;
         }
         Method::Restart(mut restarter) => {
             if holds {
-                hold_here(&local, &nodes, cluster_version, hold_file)?;
+                hold_here(&local, &nodes, cluster_version)?;
             }
             rollout.restart_all(&mut restarter).await?;
             if names.is_some_and(|names| names.iter().any(|name| name == ROUTER)) {
@@ -225,7 +224,7 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
             }
         }
     }
-    report(&http, &binary, &nodes, holds).await
+    report(&http, &binary, &nodes, raises_version).await
 }
 
 enum Method {
@@ -282,10 +281,8 @@ fn print_plan(
     if binary.versions.formats.max > at {
         lines.push(if args.hold {
             format!("  the cluster stays at version {at} until `ranch upgrade --finish`")
-        } else if args.restart.is_none() {
-            format!("  the cluster stays at version {at} for a day, so that you can roll back")
         } else {
-            "  rollback ends once the cluster version rises; `hold_version` postpones that".into()
+            format!("  the cluster stays at version {at} for a day, so that you can roll back")
         });
     }
     for Node { name, .. } in
@@ -301,15 +298,10 @@ fn print_plan(
 }
 
 /// Holds the cluster version at the nodes that `ranch up` runs here.
-fn hold_here(
-    local: &LocalConfig,
-    nodes: &[Node],
-    version: u32,
-    file: &str,
-) -> Result<(), CliError> {
+fn hold_here(local: &LocalConfig, nodes: &[Node], version: u32) -> Result<(), CliError> {
     for Node { name, .. } in nodes {
         let configured = local.config.node(name).map(|node| node.data_dir.clone());
-        let path = configured.unwrap_or_else(|| local.root.join(name)).join(file);
+        let path = configured.unwrap_or_else(|| local.root.join(name)).join(HOLD_FILE);
         atomic_file::write(&path, version.to_string().as_bytes(), atomic_file::SHARED)
             .map_err(CliError::file("write", &path))?;
     }

@@ -4,11 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-use ranch_chaos::{Cluster, Layout, Ranch};
+use ranch_chaos::{Layout, Ranch};
 use ranch_net::link::Links;
 use ranch_net::tls::Security;
 use ranch_proto::NodeId;
-use ranch_proto::versions::FORMATS;
 
 use super::join::plain;
 use super::refused_certificates::links;
@@ -76,8 +75,7 @@ async fn an_old_cluster_ends_its_plain_links_when_its_version_rises() {
         node.set_env("RANCH_TEST_VERSIONS", None);
         node.start().unwrap();
     }
-    let has_risen = |cluster: &Cluster| cluster.cluster_version == FORMATS.max;
-    ranch.wait_cluster("the newest version", LIMIT, has_risen).await.unwrap();
+    ranch.raise_version().await.unwrap();
     wait_until("the end of the plain link", async || !is_answered(&stranger).await).await;
     judge_without_failures(&ranch, running).await;
 

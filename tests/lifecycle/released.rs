@@ -28,7 +28,6 @@ use ranch_chaos::process::Process;
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::workload::RunningWorkload;
 use ranch_chaos::{Client, Cluster, Layout, Ranch, Response};
-use ranch_proto::versions::FORMATS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -419,7 +418,7 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         start_and_wait(&mut growing.ranch).await;
         assert_remembered(&growing.ranch, &contents).await;
         assert_unchanged(&growing.ranch, &contents).await;
-        growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
+        growing.ranch.raise_version().await.unwrap();
         assert_remembered(&growing.ranch, &contents).await;
         assert_unchanged(&growing.ranch, &contents).await;
         growing.wait_until_settled(&[1, 2, 3], 3).await;

@@ -191,11 +191,10 @@ async fn moves_continue_through_a_rolling_upgrade() {
         node.stop(LIMIT).await.unwrap();
         node.set_env(VERSIONS, None);
         node.start().unwrap();
-        let newest = ranch_proto::versions::FORMATS.max;
+        growing.ranch.raise_version().await.unwrap();
         growing
             .wait("the upgrade", |status| {
-                status["cluster_version"] == newest
-                    && status["nodes"][id as usize - 1]["state"] == "up"
+                status["nodes"][id as usize - 1]["state"] == "up"
                     && status["tenant_moves"].as_array().is_some_and(Vec::is_empty)
             })
             .await;

@@ -3,7 +3,7 @@
 //! protocols of that version.
 
 use std::fs;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fastrand::Rng;
 use ranch_chaos::Layout;
@@ -135,8 +135,7 @@ async fn versions_are_mixed_and_reverted_without_a_failed_request() {
             mixed.restart(id, false, None).await;
         }
     }
-    let raised = |status: &Value| status["cluster_version"] == FORMATS.max;
-    mixed.growing.wait("the version to be raised", raised).await;
+    mixed.growing.ranch.raise_version().await.unwrap();
     mixed.running.progress(50, LIMIT).await.expect("requests succeed");
     let MixedVersions { mut growing, running, .. } = mixed;
     assert_eq!(running.failed(), 0, "no request failed");
@@ -182,21 +181,32 @@ async fn the_file_of_an_upgrade_holds_the_version() {
     .await;
 }
 
+/// No command takes part, as with Helm or a package.
 #[tokio::test]
 async fn an_upgrade_holds_the_version_for_a_day() {
     let mut growing = GrowingRanch::prepare(&Layout::default());
     growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
     growing.start(1).await;
     let file = growing.ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
+    let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let node = growing.ranch.node(1).unwrap();
     node.stop(LIMIT).await.unwrap();
+    // The day of an earlier upgrade, which was rolled back, does not count.
+    fs::write(&file, "1").unwrap();
     node.set_env(VERSIONS, None);
-    let end = SystemTime::now() + Duration::from_secs(15);
-    fs::write(&file, OLD_FORMAT.to_string()).unwrap();
-    fs::File::open(file).unwrap().set_modified(end - Duration::from_hours(24)).unwrap();
+    let tomorrow_ms = now_ms() + 24 * 3_600_000;
+    node.start().unwrap();
+    let stored_ms = || fs::read_to_string(&file).ok()?.parse::<u128>().ok();
+    let is_tomorrow = |ms: u128| ms.abs_diff(tomorrow_ms) < 600_000;
+    wait_until("the day to begin", async || stored_ms().is_some_and(is_tomorrow)).await;
+
+    // The day continues after a restart.
+    node.stop(LIMIT).await.unwrap();
+    let end_ms = now_ms() + 15_000;
+    fs::write(&file, end_ms.to_string()).unwrap();
     node.start().unwrap();
     growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
-    assert!(SystemTime::now() > end, "the version has risen too early");
+    assert!(now_ms() > end_ms, "the version has risen too early");
 }
 
 async fn assert_held(hold: fn(&mut ranch_chaos::Ranch)) {
@@ -208,6 +218,13 @@ async fn assert_held(hold: fn(&mut ranch_chaos::Ranch)) {
     node.set_env(VERSIONS, None);
     hold(&mut growing.ranch);
     growing.ranch.node(1).unwrap().start().unwrap();
+    growing.wait("the upgrade", |status| status["next_version"] == FORMATS.max).await;
+    // The day has passed, so only `hold` keeps the version.
+    let file = growing.ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
+    let node = growing.ranch.node(1).unwrap();
+    node.stop(LIMIT).await.unwrap();
+    fs::write(file, "1").unwrap();
+    node.start().unwrap();
     let status = growing
         .wait("the new binary to serve", |status| {
             status["next_version"] == FORMATS.max

@@ -53,6 +53,11 @@ impl Ranch {
             }
         }
         self.provide_other_binary(None)?;
+        self.raise_version().await
+    }
+
+    /// Raises the cluster version as soon as all nodes and routers support the newest one.
+    pub async fn raise_version(&self) -> Result<(), HarnessError> {
         let mut admin = self.client(Some(ADMIN_KEY));
         until("the newest cluster version", START_LIMIT, async || {
             let response = admin.call(Method::POST, "/api/v2/admin/cluster/upgrade/finish").await;

@@ -1,6 +1,6 @@
 //! Raises the cluster version, if this node leads the meta group: when all nodes and routers
-//! support the next version, all nodes are connected, and none has been added, removed or restarted
-//! for a while.
+//! support the next version, nothing holds the current one, all nodes are connected, and none has
+//! been added, removed or restarted for a while.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,6 +39,7 @@ impl VersionRaiser {
         let newest = upgrade::newest_recorded(cluster);
         let current = cluster.directory().version();
         let is_blocked = || upgrade::blocking_reason(cluster, &self.routers, newest).is_some();
+        self.version_hold.observe(newest > current);
         let is_held = self.is_held || self.version_hold.holds(current);
         if is_held || !is_leader || newest <= current || is_blocked() {
             self.stable = None;

@@ -1,34 +1,61 @@
-//! The cluster version that an upgrade keeps, so that a rollback stays possible.
+//! Keeps the cluster version after an upgrade, so that a rollback stays possible.
 //!
-//! The previous release could not apply such a setting in the meta group. So the command leaves a
-//! file on each machine before it restarts the node. Once the version has risen, the file has no
-//! effect.
+//! The previous release could not apply such a setting in the meta group, so each node has its own
+//! files. It counts a day from when it sees that all nodes support the next version. A node that
+//! joins or returns later can thus only prolong that day, and a rollback begins it again.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use ranch_platform::{atomic_file, host};
+use ranch_proto::limit::Limit;
 
 /// The file in a node's data directory that holds a version until `ranch upgrade --finish`. It
 /// contains the version, which gossip tells the other nodes.
 pub const HOLD_FILE: &str = "hold-version";
-/// The file that holds a version for a day after it was written. Gossip does not carry it.
-pub const GRACE_FILE: &str = "hold-version-for-a-day";
-/// Time for which [`GRACE_FILE`] applies.
-const GRACE: Duration = Duration::from_hours(24);
+/// The file with the end of the day, in milliseconds since the Unix epoch.
+pub const GRACE_FILE: &str = "hold-version-until";
+/// Time for which an upgrade can be rolled back, in milliseconds.
+const GRACE_MS: u64 = 24 * 3_600_000;
 
-#[derive(Default)]
 pub(crate) struct VersionHold {
     /// The highest held version that this node has heard of, or 0.
     held: AtomicU32,
-    /// The version in [`GRACE_FILE`], and when its day ends.
-    grace: Option<(u32, Instant)>,
+    grace_file: PathBuf,
+    grace_end_ms: Mutex<Option<u64>>,
 }
 
 impl VersionHold {
-    pub(crate) fn load(data_dir: &Path) -> Self {
-        let held = read_version(&data_dir.join(HOLD_FILE)).unwrap_or_default();
-        Self { held: held.into(), grace: read_grace(&data_dir.join(GRACE_FILE)) }
+    /// `is_upgraded` must be from before this node's announcement, which would hide a rollback.
+    pub(crate) fn load(data_dir: &Path, is_upgraded: bool) -> Self {
+        let held = read_number::<u32>(&data_dir.join(HOLD_FILE)).unwrap_or_default();
+        let grace_file = data_dir.join(GRACE_FILE);
+        let grace_end_ms = Mutex::new(read_number(&grace_file));
+        let hold = Self { held: held.into(), grace_file, grace_end_ms };
+        if !is_upgraded {
+            hold.observe(false);
+        }
+        hold
+    }
+
+    /// Begins the day once all nodes support the next version, and otherwise forgets it.
+    pub(crate) fn observe(&self, is_upgraded: bool) {
+        let mut end_ms = self.grace_end_ms.lock();
+        if is_upgraded == end_ms.is_some() {
+            return;
+        }
+        *end_ms = is_upgraded.then(|| now_ms() + Limit::RollbackMs.of(GRACE_MS));
+        let path = &self.grace_file;
+        let stored = match *end_ms {
+            Some(ms) => atomic_file::write(path, ms.to_string().as_bytes(), atomic_file::SHARED),
+            None => fs::remove_file(path),
+        };
+        if let Err(error) = stored {
+            tracing::warn!(%error, "cannot update {}", path.display());
+        }
     }
 
     pub(crate) fn merge(&self, version: u32) {
@@ -40,17 +67,14 @@ impl VersionHold {
     }
 
     pub(crate) fn holds(&self, version: u32) -> bool {
-        self.get() == version
-            || self.grace.is_some_and(|(held, end)| held == version && Instant::now() < end)
+        self.get() == version || self.grace_end_ms.lock().is_some_and(|end_ms| now_ms() < end_ms)
     }
 }
 
-fn read_version(path: &Path) -> Option<u32> {
-    fs::read_to_string(path).ok()?.trim().parse().ok()
+fn now_ms() -> u64 {
+    host::unix_time().as_millis() as u64
 }
 
-fn read_grace(path: &Path) -> Option<(u32, Instant)> {
-    // After the clock was set back, the file counts as new.
-    let age = fs::metadata(path).ok()?.modified().ok()?.elapsed().unwrap_or_default();
-    Some((read_version(path)?, Instant::now() + GRACE.checked_sub(age)?))
+fn read_number<T: FromStr>(path: &Path) -> Option<T> {
+    fs::read_to_string(path).ok()?.trim().parse().ok()
 }

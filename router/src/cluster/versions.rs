@@ -89,10 +89,10 @@ pub(super) fn describe(directory: &Directory, cluster: &mut Cluster) {
     }
     if cluster.next_version.is_some() {
         cluster.notes.push(format!(
-            "the ranch is at cluster version {at} and all nodes support {all}: it is raised when \
-             all have been up for some seconds, or with [cluster] hold_version by `ranch upgrade \
-             --finish`; until then every node can return to the previous version. After `ranch \
-             upgrade` or `ranch deploy`, it waits for a day or for `ranch upgrade --finish`"
+            "the ranch is at cluster version {at} and all nodes support {all}: it is raised after \
+             a day, or by `ranch upgrade --finish`. With `ranch upgrade --hold` or [cluster] \
+             hold_version, only that command raises it. Until then, every node can return to the \
+             previous version"
         ));
     } else if all <= at && any > at {
         let behind = cluster.nodes.iter().filter(|node| node.formats.max < any);

@@ -10,6 +10,7 @@ use ranch_api::admin::Node;
 use ranch_cli::error::CliError;
 use ranch_cli::output;
 use ranch_machines::ssh::{Ssh, SshError, with_retries};
+use ranch_node::HOLD_FILE;
 use ranch_terminal::notice;
 
 use super::UpgradeError;
@@ -118,13 +119,8 @@ impl<'a> Remote<'a> {
         self.step(machine, step, &[variables, &common].concat(), STEP_TIMEOUT).await
     }
 
-    pub async fn hold_version(
-        &self,
-        node: &Node,
-        version: u32,
-        file: &str,
-    ) -> Result<(), SshError> {
-        let variables = [("CLUSTER_VERSION", &*version.to_string()), ("HOLD_FILE", file)];
+    pub async fn hold_version(&self, node: &Node, version: u32) -> Result<(), SshError> {
+        let variables = [("CLUSTER_VERSION", &*version.to_string()), ("HOLD_FILE", HOLD_FILE)];
         self.step(node, "hold", &variables, STEP_TIMEOUT).await.map(drop)
     }
 

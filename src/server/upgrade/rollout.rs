@@ -44,28 +44,17 @@ impl Rollout<'_> {
         &self,
         remote: &Remote<'_>,
         routers: &[Node],
-        hold_file: &str,
+        holds_version: bool,
     ) -> Result<(), CliError> {
         for (index, machine) in self.nodes.iter().chain(routers).enumerate() {
             remote.stage(machine, index < self.nodes.len()).await?;
         }
-        self.hold_version(remote, hold_file).await?;
+        for node in self.nodes.iter().filter(|node| holds_version && node.pid.is_some()) {
+            remote.hold_version(node, self.cluster_version).await?;
+        }
         // Copying can take long enough for something to fail meanwhile.
         self.rolling.plan(&|node| self.nodes.first().is_some_and(|it| it.id == node.id)).await?;
         self.run_jobs(remote, routers).await
-    }
-
-    /// Whether the cluster version can rise afterwards, which ends the rollback.
-    pub const fn raises_version(&self) -> bool {
-        self.binary.versions.formats.max > self.cluster_version
-    }
-
-    /// Gives each running node the file that keeps the cluster version, if that could rise.
-    pub async fn hold_version(&self, remote: &Remote<'_>, file: &str) -> Result<(), CliError> {
-        for node in self.nodes.iter().filter(|node| self.raises_version() && node.pid.is_some()) {
-            remote.hold_version(node, self.cluster_version, file).await?;
-        }
-        Ok(())
     }
 
     /// Runs the jobs that the machines have prepared, one at a time.

@@ -13,7 +13,6 @@ use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::{Mix, RunningWorkload};
 use ranch_chaos::{Client, Cluster, Layout, Ranch, Workload};
-use ranch_proto::versions::FORMATS;
 use serde_json::json;
 use tokio::process::Command;
 
@@ -315,8 +314,7 @@ async fn a_cluster_is_upgraded_rolled_back_and_upgraded_again() {
     assert_eq!(ranch.cluster().await.unwrap().cluster_version, OLD_FORMAT);
     judge_without_failures(&ranch, steady_load).await;
     assert!(old_router.stop(LIMIT).await.unwrap().success(), "{}", old_router.log());
-    let has_risen = |now: &Cluster| now.cluster_version == FORMATS.max;
-    ranch.wait_cluster("the newest version", LIMIT, has_risen).await.unwrap();
+    ranch.raise_version().await.unwrap();
     assert_remembered(&ranch, &contents).await;
     assert_unchanged(&ranch, &contents).await;
     assert_contains(&run(&ranch, previous, "tenant list").await, &["old-leaders", "new-leaders"]);

@@ -142,6 +142,7 @@ impl Nemesis<'_> {
     /// Processes that other faults start from now on have the newest format, too.
     pub(super) async fn upgrade(&self, mut injection: Injection) -> Result<(), Failure> {
         self.cluster.set_limit(Limit::Format, FORMATS.max.into());
+        self.cluster.set_limit(Limit::RollbackMs, 1_000);
         let mut old = self.machines.servers();
         injection.rng.shuffle(&mut old);
         while let Some(&host) = old.last() {
