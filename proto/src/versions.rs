@@ -44,7 +44,7 @@ pub enum Feature {
     ErasureRights,
     /// A change of access makes scheduled backups due, and reaches restores that have begun.
     EndedAccess,
-    /// The meta group records the id of each backup repository.
+    /// The meta group records the id of each backup repository, and whether it is unencrypted.
     RepositoryIds,
     /// A touch of a missing scroll leaves its idempotency key unused.
     RefusedTouches,

@@ -10,7 +10,7 @@ use tokio::process::Child;
 
 use crate::backup::{LIMIT, fill, path, tenant_data};
 use crate::support::s3_server::{BUCKET, Kind, S3Server};
-use crate::support::{assert_refused, pid_of, refusal, small_ranch, stdout, text};
+use crate::support::{assert_contains, assert_refused, pid_of, refusal, small_ranch, stdout, text};
 
 struct Setup {
     server: S3Server,
@@ -125,6 +125,9 @@ async fn check(kind: Kind) {
     check_round_trip(&it).await;
     check_concurrent_runs(&it).await;
     check_errors(&it).await;
+    let scheduled = it.run("backup", "together", &["--every", "1h"]).await;
+    stdout(&scheduled);
+    assert_contains(&text(&scheduled.stderr), &["are not encrypted", "has no versioning"]);
     for successor in successors {
         stdout(&finish(successor).await);
     }

@@ -66,6 +66,7 @@ impl RepositoryRecord {
         }
         if result.stored {
             self.stored_ms = stamp_ms;
+            self.unencrypted = result.unencrypted;
             self.tried.clear();
             self.access_changed &= !(result.scheduled && self.claim_covers_access);
         }

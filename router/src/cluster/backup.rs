@@ -107,6 +107,8 @@ pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
         let message = format!("stored backups have {} damaged chunk(s)", known.damaged_chunks);
         cluster.report(Check::BACKUP_DAMAGED, message);
     }
+    let is_old = |ms: u64| now_ms.saturating_sub(ms) >= OVERDUE_H * 3_600_000;
+    let has_old_tenant = || directory.tenants.values().any(|tenant| is_old(tenant.created_ms));
     let mut is_watched = false;
     for record in &known.repositories {
         is_watched |= record.interval_s > 0;
@@ -115,15 +117,19 @@ pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
             let subject = subject(record);
             cluster.report_about(check, &subject, format!("{subject}: {message}"));
         }
+        if record.unencrypted && has_old_tenant() {
+            let subject = subject(record);
+            let message = format!("{subject}: its backups are not encrypted");
+            cluster.report_about(Check::BACKUP_UNENCRYPTED, &subject, message);
+        }
     }
     if is_watched {
         return;
     }
     // Before the first backup, the time counts from the creation of any tenant.
-    let is_old = |ms: u64| now_ms.saturating_sub(ms) >= OVERDUE_H * 3_600_000;
     let message = match age_s(known.stored_ms, now_ms).map(|age_s| age_s / 3_600) {
         Some(hours) if hours >= OVERDUE_H => format!("the last complete backup is {hours} h old"),
-        None if directory.tenants.values().any(|tenant| is_old(tenant.created_ms)) => {
+        None if has_old_tenant() => {
             // Restored tenants are older than their cluster, whose admin keys tell its age.
             let is_own = |tenant: &TenantRecord| tenant.restored.is_none();
             if directory.keys_of("").any(|key| is_old(key.created_ms))

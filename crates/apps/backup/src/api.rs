@@ -309,7 +309,8 @@ impl Api {
         while let Err(error) = http.ask_bytes(&call.clone().with_json(&result)).await {
             let is_invalid =
                 matches!(error, ClientError::Refused { status: StatusCode::BAD_REQUEST, .. });
-            // Routers of release 0.8.0 know no id, and a directory's path may be no valid name.
+            // Routers of release 0.8.0 know neither field, and a path may be no valid name.
+            result.unencrypted = false;
             let omitted = result.repository_id.take().or_else(|| result.repository.take());
             omitted.filter(|_| is_invalid).ok_or(error)?;
         }

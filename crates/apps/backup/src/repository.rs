@@ -311,6 +311,14 @@ impl Repository {
         self.storage.lock(Access::Prune).await
     }
 
+    pub fn is_unencrypted(&self) -> bool {
+        self.storage.is_unencrypted()
+    }
+
+    pub async fn check_versioning(&self) {
+        self.storage.check_versioning().await;
+    }
+
     pub async fn expire_removed(&self) {
         self.storage.expire_removed().await;
     }

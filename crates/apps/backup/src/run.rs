@@ -73,6 +73,8 @@ pub struct BackupSummary {
     pub unreadable_backups: Vec<String>,
     /// Whether this backup could not be read back.
     pub is_damaged: bool,
+    /// Whether object storage has this backup in plain.
+    pub is_unencrypted: bool,
     #[serde(skip)]
     pub repository_id: Option<String>,
 }
@@ -165,6 +167,7 @@ async fn run(
     index.add_outlines(std::mem::take(&mut taken.outlines));
     scrubber.add(&mut index, &taken.stamps).await?;
     let mut summary = summarize(name, &taken);
+    summary.is_unencrypted = repository.is_unencrypted();
     summary.repaired_chunks = damaged_before.difference(&index.damaged_chunks()).count();
     let is_readable = |entry: &CatalogEntry| entry.name == summary.name && entry.origin.is_some();
     summary.is_damaged =
@@ -240,6 +243,7 @@ async fn report(api: &Api, run: &Result<RunResult, BackupError>) {
         failure: failure.or_else(|| pruned.as_ref().err().map(ToString::to_string)),
         damaged_chunks: (chunks.len() + taken.unreadable_backups.len()) as u64,
         repository_id: taken.repository_id.clone(),
+        unencrypted: taken.is_unencrypted,
         ..BackupResult::default()
     };
     let reported = api.report(&report).await;

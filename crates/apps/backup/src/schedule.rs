@@ -106,6 +106,7 @@ pub async fn schedule(
         Err(BackupError::InUse { .. }) => {}
         Err(error) => return Err(error),
     }
+    unlocked.check_versioning().await;
     let encryption_key = repository.key.as_deref().map(EncryptionKey::expose);
     let id = unlocked.identify(known_id).await?;
     let settings =

@@ -85,8 +85,7 @@ impl Storage {
         Ok(match location {
             Location::Directory(root) => Self::Directory(Directory::new(root.clone())),
             Location::S3(location) => {
-                let s3 = S3::new(location, *patience, *console)?;
-                let s3 = if options.key.is_none() { s3.with_server_encryption() } else { s3 };
+                let s3 = S3::new(location, *patience, *console)?.with_key(options.key.is_some());
                 Self::S3(Arc::new(s3.with_idle_timeout(*idle_timeout)))
             }
         })
@@ -161,6 +160,18 @@ impl Storage {
     pub async fn expire_removed(&self) {
         if let Self::S3(s3) = self {
             s3.expire_versions().await;
+        }
+    }
+
+    /// Whether object storage keeps the writes under this handle's lock in plain.
+    pub fn is_unencrypted(&self) -> bool {
+        matches!(self, Self::S3(s3) if s3.is_unencrypted())
+    }
+
+    /// Warns if the credentials that take backups can also destroy them.
+    pub async fn check_versioning(&self) {
+        if let Self::S3(s3) = self {
+            s3.check_versioning().await;
         }
     }
 

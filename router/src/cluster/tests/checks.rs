@@ -319,6 +319,10 @@ fn a_failed_or_missing_backup_is_a_problem_and_an_overdue_one_a_warning() {
     assert_eq!(backup::awaiting_result(&directory, ago(0)).len(), 1, "a late run ends no alarm");
     assert_eq!(of(vec![RepositoryRecord::default()]), "ok backup_overdue");
     assert_eq!(of(vec![weekly.clone()]), "ok");
+    let repositories = vec![RepositoryRecord { unencrypted: true, ..weekly.clone() }];
+    let plain = BackupRecord { repositories, ..stored(1) };
+    assert_eq!(with(ago(35), Some(plain.clone())), "ok");
+    assert_eq!(with(ago(37), Some(plain)), "ok backup_unencrypted");
     assert_eq!(of(vec![stalled, weekly.clone()]), "degraded backup_stalled backup_damaged");
     assert_eq!(of(vec![weekly, failing]), "degraded backup_failed backup_stalled backup_damaged");
 }

@@ -31,6 +31,7 @@ pub use settings::S3Location;
 use super::{FORMAT_FILE, Object};
 use crate::console::Console;
 use crate::error::BackupError;
+use at_rest::Encryption;
 use response::Response;
 use role::Role;
 use server::{Failure, FailureKind, Server};
@@ -56,8 +57,10 @@ pub struct S3 {
     console: Console,
     /// Whether a removal has shown that the provider keeps versions without being asked to.
     keeps_versions: AtomicBool,
-    /// Whether writes ask the server to [encrypt](at_rest); unset until that is decided.
-    requests_encryption: OnceLock<bool>,
+    /// Whether the repository encrypts its objects itself.
+    has_key: bool,
+    /// Unset until a write has [shown](at_rest) what the server does.
+    encryption: OnceLock<Encryption>,
 }
 
 /// The source of the credentials that sign requests.
@@ -98,7 +101,8 @@ impl S3 {
             patience,
             console,
             keeps_versions,
-            requests_encryption: false.into(),
+            has_key: false,
+            encryption: OnceLock::new(),
         })
     }
 
@@ -107,10 +111,9 @@ impl S3 {
         Self { server: self.server.with_idle_timeout(idle_timeout), ..self }
     }
 
-    /// Asks the server to encrypt the objects, if it can.
     #[must_use]
-    pub fn with_server_encryption(self) -> Self {
-        Self { requests_encryption: OnceLock::new(), ..self }
+    pub fn with_key(self, has_key: bool) -> Self {
+        Self { has_key, ..self }
     }
 
     pub fn path_of(&self, key: &str) -> PathBuf {
@@ -167,13 +170,13 @@ impl S3 {
 
     /// Returns the stamp of the new object.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<u64, BackupError> {
-        let response = self.send("write", key, |by| self.put_call(by, key, &bytes, false)).await?;
+        let response = self.write(self.patience, key, &bytes, false).await?;
         let response = self.successful("write", key, response)?;
         Ok(stamp(response.header("etag").unwrap_or_default(), bytes.len() as u64))
     }
 
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<bool, BackupError> {
-        let response = self.send("write", key, |by| self.put_call(by, key, &bytes, true)).await?;
+        let response = self.write(self.patience, key, &bytes, true).await?;
         match response.status {
             // The existing object may come from an earlier attempt whose response was lost.
             StatusCode::PRECONDITION_FAILED => {
@@ -264,8 +267,8 @@ impl S3 {
 
     fn put_call(&self, by: &Credentials, key: &str, bytes: &Bytes, only_if_absent: bool) -> Call {
         let object = self.object(key);
-        let condition = only_if_absent.then(|| ("if-none-match", "*".to_owned()));
-        let headers = condition.into_iter().chain(self.encryption_header()).collect();
+        let asks_to_encrypt = self.encryption.get() == Some(&Encryption::Requested);
+        let headers = at_rest::put_headers(only_if_absent, asks_to_encrypt);
         with_body(self.bucket.put_object(Some(by), &object), bytes, headers)
     }
 

@@ -177,6 +177,9 @@ pub struct BackupResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub repository_id: Option<String>,
+    /// Whether object storage has the backup in plain; absent if not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unencrypted: bool,
     /// What started the run; absent for a person or an unknown program.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

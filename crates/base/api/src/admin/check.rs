@@ -245,6 +245,12 @@ checks! {
         "take a backup now: `ranch backup DIR`, or `ranch backup s3://BUCKET/PREFIX`",
     );
     BACKUP_OVERDUE = warning("backup_overdue", "add a schedule: `ranch backup DIR --every 1h`");
+    BACKUP_UNENCRYPTED = warning(
+        "backup_unencrypted",
+        "create a key with `ranch backup --new-key FILE`, back up to a new prefix with \
+         `--encryption-key-file FILE`, then delete the old backups and run `ranch backup --forget \
+         NAME`",
+    );
     RESTORE_UNFINISHED = warning(
         "restore_unfinished",
         "if the restore was interrupted, run it again, or give it up with `ranch restore DIR \

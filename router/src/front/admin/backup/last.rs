@@ -26,6 +26,7 @@ pub async fn report(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError>
         if let Some(id) = given.repository_id.filter(|_| stores_ids) {
             result.repository_id = check_name("repository_id", Some(&id))?;
         }
+        result.unencrypted = given.unencrypted && stores_ids;
         result.from_timer = trigger == Some(BackupTrigger::Timer);
         result.scheduled = trigger == Some(BackupTrigger::Schedule);
     }

@@ -1,10 +1,13 @@
-//! Makes the server encrypt the objects of a repository that has no key.
+//! Makes the server encrypt objects if the repository has no key, or if the bucket demands it.
 //!
 //! A writer's lock, which has no data, shows what the server does. A request for encryption would
-//! override the bucket's own choice of a key, so only a bucket that has stored the lock in plain
-//! gets one. Servers that cannot encrypt refuse or ignore it.
+//! override the bucket's own choice of a key, so only a bucket that has stored the lock in plain,
+//! or has denied a write, gets one. Servers that cannot encrypt refuse or ignore it.
+
+use std::time::Duration;
 
 use bytes::Bytes;
+use http::StatusCode;
 use rusty_s3::Credentials;
 
 use super::response::Response;
@@ -13,34 +16,79 @@ use crate::error::BackupError;
 
 const HEADER: &str = "x-amz-server-side-encryption";
 
+/// What protects the objects that this process writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Encryption {
+    /// The repository's key, or the bucket's own setting.
+    Given,
+    /// The server, if each write asks for that.
+    Requested,
+    Absent,
+}
+
 impl S3 {
     /// Stores a writer's lock. The first one decides whether later writes ask for encryption.
     pub(super) async fn put_lock(&self, key: &str, bytes: Bytes) -> Result<(), BackupError> {
-        let response = self.send("write", key, |by| self.put_call(by, key, &bytes, false)).await?;
+        let response = self.write(self.patience, key, &bytes, false).await?;
         let response = self.successful("write", key, response)?;
-        if self.requests_encryption.get().is_none() {
-            let is_needed = !is_encrypted(&response) && self.can_encrypt(key, &bytes).await;
-            self.requests_encryption.get_or_init(|| is_needed);
+        if self.has_key || is_encrypted(&response) {
+            self.encryption.get_or_init(|| Encryption::Given);
+        } else if self.encryption.get().is_none()
+            && self.try_encryption(key, &bytes, false).await.is_none()
+        {
+            self.encryption.get_or_init(|| Encryption::Absent);
+            self.console.notice(&format!(
+                "the backups in {} are not encrypted, because the server cannot do that; to \
+                 protect them, start a new repository with --encryption-key-file",
+                self.path_of("").display()
+            ));
         }
         Ok(())
     }
 
-    async fn can_encrypt(&self, key: &str, bytes: &Bytes) -> bool {
-        let object = self.object(key);
-        let sign = |by: &Credentials| {
-            with_body(self.bucket.put_object(Some(by), &object), bytes, vec![request()])
-        };
-        let response = self.send_for(self.brief_patience(), "write", key, sign).await;
-        response.is_ok_and(|response| is_encrypted(&response))
+    pub fn is_unencrypted(&self) -> bool {
+        self.encryption.get() == Some(&Encryption::Absent)
     }
 
-    pub(super) fn encryption_header(&self) -> Option<(&'static str, String)> {
-        (self.requests_encryption.get() == Some(&true)).then(request)
+    /// Sends an object. A bucket's policy may deny writes that do not ask for encryption.
+    pub(super) async fn write(
+        &self,
+        patience: Duration,
+        key: &str,
+        bytes: &Bytes,
+        only_if_absent: bool,
+    ) -> Result<Response, BackupError> {
+        let sign = |by: &Credentials| self.put_call(by, key, bytes, only_if_absent);
+        let is_undecided = self.encryption.get().is_none();
+        let response = self.send_for(patience, "write", key, sign).await?;
+        if is_undecided && response.status == StatusCode::FORBIDDEN {
+            return Ok(self.try_encryption(key, bytes, only_if_absent).await.unwrap_or(response));
+        }
+        Ok(response)
+    }
+
+    /// Asks for encryption. If the server grants it, all later writes ask too.
+    async fn try_encryption(
+        &self,
+        key: &str,
+        bytes: &Bytes,
+        only_if_absent: bool,
+    ) -> Option<Response> {
+        let object = self.object(key);
+        let sign = |by: &Credentials| {
+            let headers = put_headers(only_if_absent, true);
+            with_body(self.bucket.put_object(Some(by), &object), bytes, headers)
+        };
+        let response = self.send_for(self.brief_patience(), "write", key, sign).await;
+        let response = response.ok().filter(is_encrypted)?;
+        self.encryption.get_or_init(|| Encryption::Requested);
+        Some(response)
     }
 }
 
-fn request() -> (&'static str, String) {
-    (HEADER, "AES256".to_owned())
+pub fn put_headers(only_if_absent: bool, asks_to_encrypt: bool) -> Vec<(&'static str, String)> {
+    let condition = only_if_absent.then(|| ("if-none-match", "*".to_owned()));
+    condition.into_iter().chain(asks_to_encrypt.then(|| (HEADER, "AES256".to_owned()))).collect()
 }
 
 fn is_encrypted(response: &Response) -> bool {

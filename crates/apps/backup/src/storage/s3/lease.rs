@@ -17,7 +17,6 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use parking_lot::Mutex;
-use rusty_s3::Credentials;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -167,8 +166,7 @@ async fn create(s3: &S3, key: &str, access: Access) -> Result<bool, BackupError>
     if access != Access::Read {
         return s3.put_lock(key, contents()).await.map(|()| true);
     }
-    let call = |by: &Credentials| s3.put_call(by, key, &contents(), false);
-    let response = s3.send_for(s3.brief_patience(), "write", key, call).await;
+    let response = s3.write(s3.brief_patience(), key, &contents(), false).await;
     match response.and_then(|response| s3.successful("write", key, response)) {
         Ok(_) => return Ok(true),
         // Read-only credentials cannot write a lock. That is expected, so it is not reported.

@@ -212,6 +212,26 @@ async fn a_conditional_write_recognizes_its_own_earlier_attempt() {
 }
 
 #[tokio::test]
+async fn writes_ask_for_encryption_only_if_that_is_needed_and_possible() {
+    let encrypted = response(200, "x-amz-server-side-encryption: AES256\r\n", "");
+    for (has_key, mut responses, asks, is_unencrypted) in [
+        (false, vec![encrypted], false, false),
+        (false, vec![ok(""), encrypted], true, false),
+        (false, vec![ok(""), failure(501, "NotImplemented")], false, true),
+        (true, vec![ok("")], false, false),
+        (true, vec![failure(403, "AccessDenied"), encrypted], true, false),
+    ] {
+        responses.push(ok(""));
+        let (server, requests) = test_server::recording(responses).await;
+        let s3 = client_of(&server, 0).with_key(has_key);
+        s3.put_lock("lock", Bytes::new()).await.unwrap();
+        s3.put("a", "hay".into()).await.unwrap();
+        let last = String::from_utf8(requests.await.unwrap().pop().unwrap()).unwrap();
+        assert_eq!((last.contains("AES256"), s3.is_unencrypted()), (asks, is_unencrypted));
+    }
+}
+
+#[tokio::test]
 async fn only_a_reader_goes_on_if_it_cannot_write_its_lock() {
     for (status, code) in [
         (403, "AccessDenied"),
@@ -219,7 +239,7 @@ async fn only_a_reader_goes_on_if_it_cannot_write_its_lock() {
         (400, "XMinioAdminBucketQuotaExceeded"),
         (503, "SlowDownWrite"),
     ] {
-        let s3 = std::sync::Arc::new(client(&[failure(status, code); 2], 0).await);
+        let s3 = std::sync::Arc::new(client(&[failure(status, code); 4], 0).await);
         assert!(matches!(Lease::acquire(&s3, Access::Read).await, Ok(Lock::None)), "{code}");
         let error = Lease::acquire(&s3, Access::Write).await.err().unwrap();
         assert!(error.to_string().contains(code), "{error}");

@@ -1,4 +1,5 @@
-//! Lets pruning free space at Backblaze B2, whose buckets always keep removed and replaced objects.
+//! Versions of removed and replaced objects. Backblaze B2 always keeps them, so pruning frees no
+//! space there.
 //!
 //! Ranch never deletes a version, because versions protect against a stolen machine. Instead, it
 //! gives a bucket lifecycle rules for the repository's own objects, if it certainly has neither
@@ -28,6 +29,19 @@ pub fn is_from_b2(response: &Response) -> bool {
 }
 
 impl S3 {
+    pub async fn check_versioning(&self) {
+        let finding = match self.setting("versioning").await {
+            Ok(found) if found.element("Status") == Some("Enabled") => return,
+            Ok(found) if found.status.is_success() => "has no versioning",
+            _ => "does not say whether it has versioning",
+        };
+        self.console.notice(&format!(
+            "the bucket {finding}. Without it, whoever steals a machine can destroy the backups \
+             with the schedule's credentials: turn it on, or copy {} elsewhere regularly",
+            self.path_of("").display()
+        ));
+    }
+
     /// Makes the objects that this process has removed expire. A failure harms no backup.
     pub async fn expire_versions(&self) {
         if !self.keeps_versions.load(Relaxed) {

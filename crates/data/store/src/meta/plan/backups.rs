@@ -33,6 +33,7 @@ pub(super) fn record_result(
     }
     if !directory.allows(Feature::RepositoryIds) {
         result.repository_id.clear();
+        result.unencrypted = false;
     }
     result.failure.truncate(result.failure.floor_char_boundary(FAILURE_BYTES_MAX));
     backup.ended_ms = stamp_ms;
