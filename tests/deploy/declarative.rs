@@ -172,7 +172,14 @@ fn after_the_guide(test: Continuation) {
 fn the_guide_deploys_a_cluster_and_unsuitable_machines_are_named() {
     after_the_guide(|machines, edit| {
         let short_path = "--ssh 'ssh {host} env PATH=/stand-ins:/usr/bin:/bin'";
+        // Each login leaves a line, and the settings of interactive logins do not apply.
+        let settings = r"cp ~/.ssh/config /tmp/config; printf '%s\n' 'PermitLocalCommand yes' \
+            'LocalCommand echo %h >> /tmp/logins' 'RequestTTY force' 'RemoteCommand false' \
+            >> ~/.ssh/config";
+        output_of(machines, "desk", settings);
         assert!(deploy(machines, short_path).contains(" /usr/local/bin/ranch admin-key add"));
+        let logins = output_of(machines, "desk", "cp /tmp/config ~/.ssh/config; cat /tmp/logins");
+        assert_eq!(logins.lines().count(), 3, "{logins}");
         edit(concat!(
             r#"$a [[node]]\nid = 4\nname = "ranch4"\naddr = "10.77.0.14:7100"\n"#,
             r#"data_dir = "/var/lib/ranch/ranch4""#

@@ -5,14 +5,17 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Seek, Write};
 use std::path::Path;
 use std::process::Stdio;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ranch_api::admin::Node;
 use ranch_terminal::{notice, text};
+use tempfile::TempDir;
 
 /// A script's last line of output. Without it, `ssh -n` would seem to succeed.
 const END_MARK: &str = "ranch: script complete";
@@ -32,6 +35,20 @@ command -v ss >/dev/null || fail "ss is missing: install iproute2"
 [ -z "$NODE_PID" ] || ss -Hltnp | grep -q "pid=$NODE_PID," ||
     fail "the ssh command reached $(uname -n), where this node (pid $NODE_PID) is not running"
 "#;
+
+/// Wraps OpenSSH's client in the operator's command. A command has dozens of steps, and firewalls
+/// allow few logins: `ufw limit` refuses the sixth in 30 s. So the steps share a connection, unless
+/// the operator's configuration does that. Its settings for interactive logins would break a step.
+const WRAPPER: &str = r#"ssh() {
+    if settings=$(command ssh -G -o RemoteCommand=none "$@" </dev/null 2>/dev/null); then
+        set -- -T -o RemoteCommand=none "$@"
+        if ! printf '%s\n' "$settings" | grep -q '^controlpath ' && chmod 700 "${socket%/*}"; then
+            set -- -o ControlMaster=auto -o "ControlPath=$socket-%C" -o ControlPersist=60 \
+                -o ServerAliveInterval=10 "$@"
+        fi
+    fi
+    exec ssh "$@"
+}"#;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{node}: `{command}` failed: {reason}")]
@@ -75,7 +92,11 @@ where
 
 /// A shell command in which `{}` stands for a node's name, and `{host}` for its host.
 #[derive(Clone, Debug)]
-pub struct Ssh(String);
+pub struct Ssh {
+    template: String,
+    /// The directory for the sockets of shared connections.
+    sockets: Option<Arc<TempDir>>,
+}
 
 impl FromStr for Ssh {
     type Err = &'static str;
@@ -84,26 +105,32 @@ impl FromStr for Ssh {
         if !template.contains("{}") && !template.contains("{host}") {
             return Err("it must contain {} or {host}, as in 'ssh root@{}'");
         }
-        Ok(Self(template.to_owned()))
+        // `TMPDIR` may be too long for a socket's path. Windows cannot share connections.
+        let sockets = cfg!(unix).then(|| TempDir::with_prefix_in("ranch-ssh-", "/tmp"));
+        Ok(Self {
+            template: template.to_owned(),
+            sockets: sockets.and_then(Result::ok).map(Arc::new),
+        })
     }
 }
 
 impl Ssh {
     /// Runs scripts on this machine.
     pub fn local() -> Self {
-        Self("env".to_owned())
+        Self { template: "env".to_owned(), sockets: None }
     }
 
     /// The same command, for a user who becomes root without a password.
     #[must_use]
     pub fn with_sudo(&self) -> Self {
-        Self(format!("{} sudo -n", self.0))
+        Self { template: format!("{} sudo -n", self.template), sockets: self.sockets.clone() }
     }
 
     /// The command that reaches a node's machine.
     pub fn command(&self, node: &Node) -> String {
         let host = text::quoted_if_needed(host_and_port(node).0);
-        let parts: Vec<_> = self.0.split("{}").map(|it| it.replace("{host}", &host)).collect();
+        let parts: Vec<_> =
+            self.template.split("{}").map(|it| it.replace("{host}", &host)).collect();
         parts.join(&text::quoted_if_needed(&node.name))
     }
 
@@ -154,7 +181,7 @@ impl Ssh {
     ) -> Result<String, SshError> {
         let failed = |error: io::Error| self.error(node, error.to_string());
         let mut shell = tokio::process::Command::new("sh");
-        shell.args(["-c", &format!("{} {arguments}", self.command(node))]);
+        shell.args(["-c", &format!("{}{} {arguments}", self.wrapper(node), self.command(node))]);
         shell.stdin(Stdio::from(input.map_err(failed)?)).kill_on_drop(true);
         let ended = shell.output().await.map_err(failed)?;
         if ended.status.success() {
@@ -167,6 +194,15 @@ impl Ssh {
         let message = message.trim().lines().map(str::trim).collect::<Vec<_>>().join("; ");
         let reason = format!("{} ({})", text::escaped(&message), ended.status);
         Err(SshError { is_transient, ..self.error(node, reason) })
+    }
+
+    fn wrapper(&self, node: &Node) -> String {
+        // ssh's own hash omits options, such as a proxy command, that may select the machine.
+        let mut hasher = DefaultHasher::new();
+        self.command(node).hash(&mut hasher);
+        self.sockets.as_ref().map_or_default(|dir| {
+            format!("socket={}/{:x}\n{WRAPPER}\n", dir.path().display(), hasher.finish())
+        })
     }
 
     fn error(&self, node: &Node, reason: String) -> SshError {
