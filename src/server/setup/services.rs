@@ -28,7 +28,7 @@ pub fn prepare() -> Result<(), SetupError> {
     run("systemctl cat ranch-node ranch-router").map(drop)
 }
 
-/// Stops the services for good, if systemd has them. The backup timer stops with the router.
+/// Stops the services for good, if systemd has them. The backup timer stops with them.
 pub fn disable() -> Result<(), SetupError> {
     if run("systemctl cat ranch-node ranch-router").is_ok() {
         run("systemctl disable --now ranch-router ranch-node")?;
