@@ -51,6 +51,7 @@ def is_balanced(release: Release, count: int) -> bool:
 def check_backup(release: Release) -> None:
     """Run the backup job, whose repository is encrypted."""
     job = release.api.get("apis/batch/v1", "cronjobs/ranch-backup")["spec"]["jobTemplate"]
+    expect(job["spec"]["activeDeadlineSeconds"] < 86_400, "a stuck job ends before the next day's")
     pod = Pod(release.api, release.home / "backup", BINARY, job["spec"]["template"], "")
     expect(pod.process.wait(120) == 0, "the backup job succeeds")
     verify = [BINARY, "verify", f"{release.home}/backup/backups/ranch"]

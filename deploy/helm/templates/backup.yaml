@@ -35,6 +35,9 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      # A job whose pod cannot start would block all later ones, even with corrected values.
+      # If a long run ends here, the next one reuses its chunks.
+      activeDeadlineSeconds: 72000
       template:
         metadata:
           labels: {{- include "ranch.labels" (list $ "backup") | nindent 12 }}
