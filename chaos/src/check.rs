@@ -123,8 +123,11 @@ fn missing_final_read(index: &index::Index<'_>, scroll: &index::Scroll) -> Optio
         .filter(|operation| operation.action.is_write())
         .map(|operation| operation.returned_us.unwrap_or(operation.invoked_us))
         .max();
-    (touched && last_read < last_write)
-        .then(|| Violation::NoFinalRead { scroll: scroll.name.clone() })
+    (touched && last_read < last_write).then(|| {
+        let name = &scroll.name;
+        let message = format!("{name} was not read at the end, so its final state is unknown");
+        Violation::inconclusive(message)
+    })
 }
 
 fn summary(index: &index::Index<'_>) -> Summary {

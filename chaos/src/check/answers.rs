@@ -1,7 +1,7 @@
 //! Rule 8: answers that are wrong on their own, regardless of all other answers.
 
 use super::index::Index;
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// Checks each answer by itself.
@@ -18,16 +18,19 @@ fn find_violation(index: &Index<'_>, at: usize, operation: &Operation) -> Option
             let write = *index.tokens.get(token.as_str())?;
             let first = index.revisions[write].filter(|first| first != revision)?;
             let write = index.describe(write);
-            Some(Violation::RepeatedDifferently { write, first, second: *revision })
+            Some(violation!(
+                R3,
+                "{write} has revision {first}, but its repetition was answered {revision}"
+            ))
         }
         // A temporary refusal or a lost answer is not an acceptance.
         (Action::Malformed(_), Outcome::Refused { .. } | Outcome::Unknown { .. }) => None,
         (Action::Malformed(_), _) => {
-            Some(Violation::MalformedAccepted { request: index.describe(at) })
+            Some(violation!(R11, "{} was not refused", index.describe(at)))
         }
         (Action::StaleRead, Outcome::Seen { applied: None, .. }) => {
             let scroll = format!("{}.{}", operation.tenant, operation.scroll);
-            Some(Violation::UnmarkedStaleRead { scroll })
+            Some(violation!(R2, "a stale read of {scroll} is not marked as stale"))
         }
         _ => None,
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::index::{Index, Position, Scroll};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Outcome};
 
 /// Checks all atomic batches.
@@ -28,7 +28,7 @@ fn partial(index: &Index<'_>, id: u64, parts: &[Position]) -> Option<Violation> 
     let refused = |at: &Position| matches!(index.history[*at].outcome, Outcome::Refused { .. });
     let undone = writes().find(refused)?;
     let (done, undone) = (index.describe(done), index.describe(undone));
-    Some(Violation::PartialBatch { id, done, undone })
+    Some(violation!(R3, "of batch {id}, {done} took effect and {undone} was refused"))
 }
 
 /// The revisions of each tenant's writes, and of the atomic batches.
@@ -53,8 +53,9 @@ impl<'a> Revisions<'a> {
         for parts in index.batches.values() {
             let known: Vec<_> = parts.iter().filter_map(|&at| index.revisions[at]).collect();
             let (Some(&first), Some(last)) = (parts.first(), known.iter().max()) else { continue };
-            let Operation { tenant, atomic } = Operation::of(index, first);
-            if atomic {
+            let operation = &index.history[first];
+            if operation.batch.is_some_and(|batch| batch.atomic) {
+                let tenant = operation.tenant.as_str();
                 last_of_batch.extend(known.iter().map(|known| ((tenant, *known), *last)));
             }
         }
@@ -74,7 +75,7 @@ impl<'a> Revisions<'a> {
         let mut within = all[from..].iter().take_while(|&&(revision, _)| revision <= last);
         let &(revision, _) =
             within.find(|(revision, scroll)| !own.contains(revision) && is_held(scroll))?;
-        Some(Violation::Interrupted { id, first, last, revision })
+        Some(violation!(R2, "revision {revision} came between {first} and {last} of batch {id}"))
     }
 
     /// Finds reads of the batch that cannot show one moment: one scroll had already changed when
@@ -109,7 +110,14 @@ impl<'a> Revisions<'a> {
             } else {
                 !absent_within(index, scroll, moment, until)
             };
-            torn.then(|| Violation::TornRead { id, scroll: scroll.name.clone(), shown, moment })
+            torn.then(|| {
+                violation!(
+                    R2,
+                    "batch {id} shows {} at revision {shown}, and something else as it was at \
+                     {moment}, when that scroll had changed",
+                    scroll.name
+                )
+            })
         })
     }
 }
@@ -124,18 +132,4 @@ fn absent_within(index: &Index<'_>, scroll: &Scroll, from: u64, until: u64) -> b
     let before = begin.checked_sub(1).map(|last| &scroll.writes[last]);
     let after = scroll.writes[begin..].iter().take_while(|&&(revision, _)| revision < until);
     before.is_none_or(is_removal) || after.into_iter().any(is_removal)
-}
-
-/// The parts of an operation that matter here.
-struct Operation<'a> {
-    tenant: &'a str,
-    atomic: bool,
-}
-
-impl<'a> Operation<'a> {
-    fn of(index: &Index<'a>, at: Position) -> Self {
-        let operation = &index.history[at];
-        let atomic = operation.batch.is_some_and(|batch| batch.atomic);
-        Self { tenant: &operation.tenant, atomic }
-    }
 }

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::index::{Index, Position, Scroll};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// Checks all watchers.
@@ -36,8 +36,10 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
     let last = |tenant| effects.get(tenant).map_or(0, Effects::last_revision);
     let unwatched = reached.into_iter().filter(|&(tenant, reached)| last(tenant) > reached);
     violations.extend(unwatched.map(|(tenant, revision)| {
-        let tenant = tenant.to_owned();
-        Violation::NoFinalWatch { tenant, revision }
+        Violation::inconclusive(format!(
+            "the watcher of {tenant} got no further than revision {revision}, so missing changes \
+             cannot be found"
+        ))
     }));
 }
 
@@ -120,8 +122,11 @@ impl<'a> Watcher<'a> {
         let received_us = operation.returned_us.unwrap_or(operation.invoked_us);
         let is_change = operation.action == Action::Event;
         if revision < before || (is_change && revision == before) {
-            let (client, tenant) = (self.client, self.tenant.to_owned());
-            violations.push(Violation::WatchedBackwards { client, tenant, revision, before });
+            let (client, tenant) = (self.client, self.tenant);
+            violations.push(violation!(
+                R2,
+                "watcher {client} of {tenant} received revision {revision} after {before}"
+            ));
         }
         self.steps.push((revision.max(before), received_us));
         if is_change {
@@ -159,7 +164,10 @@ impl<'a> Watcher<'a> {
                 let passed_us = self.passed_us(revision);
                 if later_us > passed_us && !may_be_replaced(index, scroll, at, passed_us) {
                     let (client, change) = (self.client, index.describe(at));
-                    return Some(Violation::MissingChange { client, change, revision });
+                    return Some(violation!(
+                        R1,
+                        "watcher {client} did not receive {change}, revision {revision}"
+                    ));
                 }
             }
             let sent_us = index.history[at].invoked_us;
@@ -195,8 +203,13 @@ impl<'a> Watcher<'a> {
             && !last.deleted
             && last.received_us < read.invoked_us
             && read.returned_us < Some(self.complete_since_us);
-        let scroll = scroll.name.clone();
-        is_missing.then_some(Violation::MissingDeletion { client: self.client, scroll, revision })
+        let (client, scroll) = (self.client, &scroll.name);
+        is_missing.then(|| {
+            violation!(
+                R1,
+                "watcher {client} was not told that {scroll} was deleted after {revision}"
+            )
+        })
     }
 }
 
@@ -223,7 +236,9 @@ fn wrong_change(
         (!may_be_it).then(|| "a change that nobody requested".to_owned())
     };
     let scroll = format!("{tenant}.{scroll}");
-    found.map(|found| Violation::WrongChange { scroll, revision, found })
+    found.map(|found| {
+        violation!(R2, "a watcher received revision {revision} of {scroll}, but that is {found}")
+    })
 }
 
 /// Whether a write of unknown outcome may have replaced a change before this instant.

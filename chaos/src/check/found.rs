@@ -2,7 +2,7 @@
 //! tenant.
 
 use super::index::{Index, Position};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, FoundScroll, Operation, Outcome};
 
 /// Checks all searches.
@@ -12,10 +12,10 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
         let tokens = scrolls.iter().flat_map(|found| &found.tokens);
         let foreign = tokens.filter_map(|token| {
             let write = &index.history[*index.tokens.get(token.as_str())?];
-            (write.tenant != search.tenant).then(|| Violation::ForeignResult {
-                search: index.describe(at),
-                token: token.clone(),
-                owner: format!("{}.{}", write.tenant, write.scroll),
+            (write.tenant != search.tenant).then(|| {
+                let (search, owner) =
+                    (index.describe(at), format!("{}.{}", write.tenant, write.scroll));
+                violation!(R4, "{search} found {token}, which was written to {owner}")
             })
         });
         violations.extend(foreign);
@@ -46,5 +46,5 @@ fn missing(index: &Index<'_>, at: Position, found: &[FoundScroll]) -> Option<Vio
     if scroll.operations.iter().any(may_have_removed_it) {
         return None;
     }
-    Some(Violation::NotFound { search: index.describe(at), scroll: scroll.name.clone() })
+    Some(violation!(R2, "{} did not find it in {}", index.describe(at), scroll.name))
 }

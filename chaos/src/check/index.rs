@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// A position in the history.
@@ -75,7 +75,9 @@ impl<'a> Index<'a> {
         if let Some(token) = operation.action.token()
             && self.tokens.insert(token, at).is_some()
         {
-            violations.push(Violation::TokenReused { token: token.to_owned() });
+            let message =
+                format!("the workload used token {token} twice, so this history proves nothing");
+            violations.push(Violation::inconclusive(message));
         }
         if !operation.action.is_about_a_scroll() {
             return;
@@ -148,12 +150,12 @@ impl<'a> Index<'a> {
                 self.owners.insert(key, at);
                 continue;
             };
-            violations.push(Violation::RevisionShared {
-                tenant: operation.tenant.clone(),
+            violations.push(shared_revision(
+                key.0,
                 revision,
-                first: self.describe(first),
-                second: self.describe(at),
-            });
+                &self.describe(first),
+                &self.describe(at),
+            ));
         }
     }
 
@@ -211,6 +213,11 @@ impl<'a> Index<'a> {
             Action::Watch | Action::Event => format!("watcher {client} of {tenant}"),
         }
     }
+}
+
+/// Two writes got the same revision.
+pub fn shared_revision(tenant: &str, revision: u64, first: &str, second: &str) -> Violation {
+    violation!(R3, "revision {revision} of tenant {tenant} was given to {first} and to {second}")
 }
 
 /// Tenant and scroll of an operation.

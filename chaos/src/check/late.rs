@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use super::index::{Index, Position, Scroll};
 use super::sweep::Ceilings;
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// Checks the writes of a scroll that were answered with `outcome: unknown`.
@@ -23,7 +23,12 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
         let revision = ceilings.after(reported_us);
         let floor = index.revisions[at].map(|own| own.saturating_sub(1));
         if floor.or_else(|| floors.get(&at).copied()) >= Some(revision) {
-            violations.push(Violation::AppliedLate { write: index.describe(at), revision });
+            violations.push(violation!(
+                R3,
+                "{} was applied after revision {revision}, which was current after its outcome had \
+                 been reported as unknown",
+                index.describe(at)
+            ));
         }
     }
 }

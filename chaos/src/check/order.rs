@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::index::{Index, Position, Scroll};
 use super::sweep::{Ceilings, sweep};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// Checks that each write of a tenant has a higher revision than every operation that was answered
@@ -27,7 +27,10 @@ pub fn tenants(index: &Index<'_>, violations: &mut Vec<Violation>) {
             let Some(revision) = index.revisions[at] else { return 0 };
             if revision <= floor {
                 let write = index.describe(at);
-                violations.push(Violation::OutOfOrder { write, revision, floor });
+                violations.push(violation!(
+                    R2,
+                    "{write} got revision {revision}, but {floor} had been answered before it"
+                ));
             }
             index.known_revision(at)
         });
@@ -46,17 +49,23 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
         let Outcome::Seen { tokens, .. } = &operation.outcome else {
             return index.known_revision(at);
         };
-        let name = || scroll.name.clone();
+        let name = &scroll.name;
         if tokens.is_empty() && index.shown(operation) == Some(0) {
             let absence = absent_since(index, scroll, operation, floor, &ceilings);
             return absence.unwrap_or_else(|| {
-                violations.push(Violation::Vanished { scroll: name(), floor });
+                violations.push(violation!(
+                    R1,
+                    "a read of {name} found nothing, though nothing removed it since {floor}"
+                ));
                 floor
             });
         }
         let Some(revision) = index.shown(operation) else { return 0 };
         if revision < floor {
-            violations.push(Violation::StaleRead { scroll: name(), revision, floor });
+            violations.push(violation!(
+                R2,
+                "a read of {name} showed revision {revision}, but {floor} had been answered"
+            ));
         }
         revision
     });

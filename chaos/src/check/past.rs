@@ -6,18 +6,21 @@
 //! makes a batch a job, whether or not it is atomic (decision 038).
 
 use super::index::{Index, Position, Scroll};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Outcome};
 
 /// Checks the historical reads of a scroll.
 pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>) {
+    let name = &scroll.name;
     for &position in &scroll.operations {
         let read = &index.history[position];
         let Action::PastRead { at } = read.action else { continue };
         let Some(shown) = index.shown(read) else { continue };
         if shown > at {
-            let scroll = scroll.name.clone();
-            violations.push(Violation::PastTooNew { scroll, at, shown });
+            violations.push(violation!(
+                R2,
+                "a read of {name} as it was at revision {at} showed revision {shown}"
+            ));
             continue;
         }
         let end = scroll.writes.partition_point(|&(revision, _)| revision <= at);
@@ -34,8 +37,11 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
                 || scroll.unknown_deletes_us.iter().any(|&sent_us| sent_us <= returned_us)
         };
         if !is_explained {
-            let scroll = scroll.name.clone();
-            violations.push(Violation::PastTooOld { scroll, at, shown, revision });
+            violations.push(violation!(
+                R1,
+                "a read of {name} as it was at revision {at} showed revision {shown}, not \
+                 {revision}"
+            ));
         }
     }
 }

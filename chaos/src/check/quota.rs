@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::index::{Index, Position};
 use super::sweep::{Ceilings, sweep};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Outcome};
 use crate::token;
 
@@ -37,7 +37,8 @@ pub fn check(index: &Index<'_>, violations: &mut Vec<Violation>) {
         if measured.iter().any(|&(_, _, other)| other != quota) {
             continue;
         }
-        let excess = |used| Violation::QuotaExceeded { tenant: tenant.to_owned(), used, quota };
+        let excess =
+            |used: u64| violation!(R5, "tenant {tenant} stored {used} bytes, {quota} are allowed");
         let over = measured.iter().find(|&&(_, used, _)| used > quota);
         violations.extend(over.map(|&(_, used, _)| excess(used)));
         let stored = StoredBytes::of(index, &operations);
@@ -138,9 +139,12 @@ impl StoredBytes {
                 let used = self.maximum(floor, ceilings.after(returned_us), returned_us);
                 let needed = needs[&at];
                 if used + needed <= quota {
-                    let (tenant, write) = (tenant.to_owned(), index.describe(at));
-                    let refused = Violation::QuotaRefused { tenant, write, used, needed, quota };
-                    violations.push(refused);
+                    violations.push(violation!(
+                        R5,
+                        "{} was refused for the quota, though {tenant} had at most {used} bytes, \
+                         it needed {needed}, and {quota} are allowed",
+                        index.describe(at)
+                    ));
                 }
             }
             index.shown(operation).unwrap_or_else(|| index.known_revision(at))
@@ -194,7 +198,11 @@ fn drift(index: &Index<'_>, operations: &[Position], tenant: &str) -> Option<Vio
     }
     let (measured_us, reported) = measured?;
     let quiet = measured_us > last_write_us && reads.values().all(|read| read.0 > last_write_us);
-    let used = reads.values().map(|read| read.1).sum();
-    let tenant = tenant.to_owned();
-    (quiet && reported != used).then_some(Violation::UsageDrift { tenant, reported, used })
+    let used: u64 = reads.values().map(|read| read.1).sum();
+    (quiet && reported != used).then(|| {
+        violation!(
+            R5,
+            "tenant {tenant} reportedly stores {reported} bytes, but its scrolls add up to {used}"
+        )
+    })
 }

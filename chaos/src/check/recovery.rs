@@ -12,7 +12,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use super::violation::Violation;
+use super::index::shared_revision;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// Two revisions of a tenant that differ by this much have a recovery between them.
@@ -123,12 +124,9 @@ impl<'a> Losses<'a> {
         for (tenant, mut acked) in by_tenant {
             acked.sort_unstable();
             let shared = acked.windows(2).filter(|pair| pair[0].0 == pair[1].0);
-            violations.extend(shared.map(|pair| Violation::RevisionShared {
-                tenant: tenant.to_owned(),
-                revision: pair[0].0,
-                first: pair[0].1.to_owned(),
-                second: pair[1].1.to_owned(),
-            }));
+            violations.extend(
+                shared.map(|pair| shared_revision(tenant, pair[0].0, pair[0].1, pair[1].1)),
+            );
             for between_recoveries in acked.chunk_by(|one, next| next.0 - one.0 < GAP) {
                 violations.extend(self.wrong_loss(tenant, between_recoveries));
             }
@@ -139,16 +137,19 @@ impl<'a> Losses<'a> {
     fn wrong_loss(&self, tenant: &str, acked: &[(u64, &str)]) -> Option<Violation> {
         let tokens = acked.iter().map(|(_, token)| *token);
         let mut from_loss = tokens.skip_while(|token| self.kept.contains(token));
-        let first = from_loss.next()?;
-        let (tenant, lost, write) = (tenant.to_owned(), first.to_owned(), self.writes[first]);
-        let since_us = self.recovery_after(write).and_then(|by| by.lost_since_us.get(&tenant));
+        let lost = from_loss.next()?;
+        let write = self.writes[lost];
+        let since_us = self.recovery_after(write).and_then(|by| by.lost_since_us.get(tenant));
         if since_us.is_none_or(|since_us| write.returned_us < Some(*since_us)) {
-            return Some(Violation::LostWithoutNotice { tenant, lost });
+            return Some(violation!(
+                R1,
+                "{tenant} lost the acknowledged {lost}, which no plan announced"
+            ));
         }
         let is_kept =
             |token: &&str| self.kept.contains(token) && !self.was_under_way(self.writes[token]);
-        let kept = from_loss.find(is_kept)?.to_owned();
-        Some(Violation::NotAPrefix { tenant, lost, kept })
+        let kept = from_loss.find(is_kept)?;
+        Some(violation!(R1, "the recovery of {tenant} kept {kept}, but lost the earlier {lost}"))
     }
 
     fn check_logs(&self, violations: &mut Vec<Violation>) {
@@ -156,7 +157,7 @@ impl<'a> Losses<'a> {
             for token in &recovery.logged {
                 let Some(write) = self.writes.get(token.as_str()) else { continue };
                 if self.is_lost(write) && !self.may_be_rejected(write, recovery) {
-                    violations.push(Violation::NotRecovered { token: token.clone() });
+                    violations.push(violation!(R1, "{token} was lost, though a survivor had it"));
                 }
             }
         }
@@ -192,8 +193,11 @@ impl<'a> Losses<'a> {
                     reached.insert(client, revision);
                     ended.insert(client);
                 } else if reached.get(&client).is_some_and(|before| *before != revision) {
-                    let tenant = operation.tenant.clone();
-                    violations.push(Violation::WatchedAcrossRecovery { client, tenant });
+                    let tenant = &operation.tenant;
+                    violations.push(violation!(
+                        R2,
+                        "watcher {client} of {tenant} continued after a recovery without a 410"
+                    ));
                     reached.remove(&client);
                 }
             }
@@ -251,26 +255,25 @@ mod tests {
         found
     }
 
-    macro_rules! assert_finds {
-        ($recovery:expr, $after:expr, $violation:pat) => {
-            let found = violations($recovery, &$after);
-            assert!(found.iter().any(|violation| matches!(violation, $violation)), "{found:?}");
-        };
+    #[track_caller]
+    fn assert_finds(recovery: Recovery, after: &[Operation], message: &str) {
+        let found = violations(recovery, after);
+        assert!(found.iter().any(|found| found.message.contains(message)), "{found:?}");
     }
 
     #[test]
     fn only_the_last_writes_that_the_plan_announces_and_no_survivor_has_may_be_lost() {
         let good = [append(110, "d", 2 * GAP), read(120, "ad", 2 * GAP)];
         assert_eq!(violations(recovery(), &good), []);
-        assert_finds!(recovery(), [read(120, "ac", 3)], Violation::NotAPrefix { .. });
+        assert_finds(recovery(), &[read(120, "ac", 3)], "kept c, but lost the earlier b");
         let logged = Recovery { logged: ["b".to_owned()].into(), ..recovery() };
-        assert_finds!(logged, good, Violation::NotRecovered { .. });
+        assert_finds(logged, &good, "though a survivor had it");
         for lost_since_us in [BTreeMap::new(), [("will".to_owned(), 25)].into()] {
             let plan = Recovery { lost_since_us, ..recovery() };
-            assert_finds!(plan, good, Violation::LostWithoutNotice { .. });
+            assert_finds(plan, &good, "which no plan announced");
         }
         let later = [append(110, "d", 2 * GAP), read(120, "a", 1)];
-        assert_finds!(recovery(), later, Violation::LostWithoutNotice { .. });
+        assert_finds(recovery(), &later, "which no plan announced");
     }
 
     #[test]
@@ -284,7 +287,7 @@ mod tests {
             surviving(&history, &[recovery(), second], &mut found);
             found
         };
-        let lost = [Violation::NotRecovered { token: "b".to_owned() }];
+        let lost = [violation!(R1, "b was lost, though a survivor had it")];
         assert_eq!(found(50, Outcome::Unknown { status: Some(503) }), []);
         assert_eq!(found(120, Outcome::Unknown { status: Some(503) }), lost);
         assert_eq!(found(50, Outcome::Acked { revision: 2 * GAP }), lost);
@@ -293,12 +296,12 @@ mod tests {
     #[test]
     fn nothing_of_the_lost_history_returns() {
         let reused = [append(110, "d", 2), read(120, "ad", 2)];
-        assert_finds!(recovery(), reused, Violation::RevisionShared { .. });
+        assert_finds(recovery(), &reused, "was given to");
         let from_a_lost_node = [read(110, "abc", 3), read(120, "a", 1)];
-        assert_finds!(recovery(), from_a_lost_node, Violation::Phantom { .. });
+        assert_finds(recovery(), &from_a_lost_node, "which nobody wrote");
         let watch =
             |at_us, revision| operation(at_us, Action::Watch, Outcome::Complete { revision });
         let watched = [watch(50, 3), watch(110, 2 * GAP), read(120, "a", 1)];
-        assert_finds!(recovery(), watched, Violation::WatchedAcrossRecovery { .. });
+        assert_finds(recovery(), &watched, "without a 410");
     }
 }

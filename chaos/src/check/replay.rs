@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::index::{Index, Position, Scroll};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// Checks all reads of a scroll.
@@ -75,32 +75,37 @@ struct ObservedRead<'s, 'a> {
 }
 
 impl<'a> ObservedRead<'_, 'a> {
-    fn name(&self) -> String {
-        self.scroll.name.clone()
-    }
-
     /// Checks that each line was written to this scroll, was not refused, was sent before the
     /// answer, and appears once.
     fn tokens_are_its_own(&self, index: &Index<'a>) -> Result<(), Violation> {
+        let scroll = &self.scroll.name;
         let mut seen = HashSet::with_capacity(self.tokens.len());
         for token in self.tokens {
-            let (scroll, token) = (self.name(), token.clone());
             let Some(&at) = index.tokens.get(token.as_str()) else {
-                return Err(Violation::Phantom { scroll, token });
+                return Err(violation!(
+                    R1,
+                    "a read of {scroll} shows {token:?}, which nobody wrote"
+                ));
             };
             let write = &index.history[at];
             if (&write.tenant, &write.scroll) != (&self.read.tenant, &self.read.scroll) {
                 let owner = format!("{}.{}", write.tenant, write.scroll);
-                return Err(Violation::WrongScroll { scroll, token, owner });
+                return Err(violation!(
+                    R4,
+                    "a read of {scroll} shows {token}, which was written to {owner}"
+                ));
             }
             if matches!(write.outcome, Outcome::Refused { .. }) {
-                return Err(Violation::RefusedYetApplied { scroll, token });
+                return Err(violation!(
+                    R3,
+                    "a read of {scroll} shows {token}, which had been refused"
+                ));
             }
             if self.read.returned_us.is_some_and(|returned_us| write.invoked_us > returned_us) {
-                return Err(Violation::FromTheFuture { scroll, token });
+                return Err(violation!(R2, "a read of {scroll} shows {token} before it was sent"));
             }
             if !seen.insert(at) {
-                return Err(Violation::Duplicated { scroll, token });
+                return Err(violation!(R3, "a read of {scroll} shows {token} twice"));
             }
         }
         Ok(())
@@ -108,16 +113,19 @@ impl<'a> ObservedRead<'_, 'a> {
 
     /// Checks that the last line is the write whose revision the read has.
     fn ends_at_its_revision(&self, index: &Index<'a>) -> Result<(), Violation> {
-        let (scroll, revision) = (self.name(), self.revision);
+        let (scroll, revision) = (&self.scroll.name, self.revision);
         let Some(token) = self.tokens.last() else {
-            return Err(Violation::Emptied { scroll, revision });
+            return Err(violation!(
+                R1,
+                "a read of {scroll} at revision {revision} showed an empty text"
+            ));
         };
         let owner = index.revisions[index.tokens[token.as_str()]];
         match owner {
-            Some(owner) if owner != revision => {
-                let token = token.clone();
-                Err(Violation::WrongRevision { scroll, revision, token, owner })
-            }
+            Some(owner) if owner != revision => Err(violation!(
+                R2,
+                "a read of {scroll} at revision {revision} ends with {token} of revision {owner}"
+            )),
             _ => Ok(()),
         }
     }
@@ -131,16 +139,25 @@ impl<'a> ObservedRead<'_, 'a> {
             return Ok(());
         }
         let lacks = |from: &[&str], token: &str| !from.contains(&token);
-        let (scroll, revision) = (self.name(), self.revision);
+        let (scroll, revision) = (&self.scroll.name, self.revision);
         if let Some(gone) = certain.iter().find(|token| lacks(&expected, token)) {
-            return Err(Violation::Resurrected { scroll, revision, token: (*gone).to_owned() });
+            return Err(violation!(
+                R2,
+                "a read of {scroll} at revision {revision} shows {gone}, which was gone by then"
+            ));
         }
         if let Some(lost) = expected.iter().find(|token| lacks(&certain, token)) {
-            return Err(Violation::Lost { scroll, revision, token: (*lost).to_owned() });
+            return Err(violation!(
+                R1,
+                "a read of {scroll} at revision {revision} lacks the acknowledged {lost}"
+            ));
         }
         let misplaced = certain.iter().zip(&expected).find(|(shown, expected)| shown != expected);
-        let token = misplaced.map_or("", |(shown, _)| *shown).to_owned();
-        Err(Violation::Reordered { scroll, token })
+        Err(self.reordered(misplaced.map_or("", |(shown, _)| *shown)))
+    }
+
+    fn reordered(&self, token: &str) -> Violation {
+        violation!(R2, "a read of {} shows {token} out of order", self.scroll.name)
     }
 
     /// Whether a write of unknown outcome may have removed the first lines of the replay.
@@ -168,7 +185,7 @@ impl<'a> ObservedRead<'_, 'a> {
             let write = &index.history[index.tokens[token.as_str()]];
             let misplaced = write.action.replaces() && previous.is_some();
             if misplaced || *before.entry(token).or_insert(previous) != previous {
-                return Err(Violation::Reordered { scroll: self.name(), token: token.clone() });
+                return Err(self.reordered(token));
             }
             previous = Some(token);
         }

@@ -20,7 +20,7 @@ use std::fmt;
 
 use fastrand::Rng;
 
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 use order::SearchOutcome;
 use scroll::Entries;
@@ -75,11 +75,17 @@ pub fn search(history: &[Operation], sampling: Sampling) -> Result<Sample, Vec<V
                 sample.scrolls += 1;
                 sample.operations += operations.len() as u64;
             }
-            SearchOutcome::GaveUp => violations.push(Violation::Undecided { scroll: name }),
+            SearchOutcome::GaveUp => violations.push(violation!(
+                R2,
+                "the search for an order of the operations on {name} exceeded its budget"
+            )),
             SearchOutcome::Stuck { at } => {
                 let what = describe(operations[at]);
                 let at_us = operations[at].returned_us.unwrap_or(operations[at].invoked_us);
-                violations.push(Violation::NotLinearizable { scroll: name, at_us, what });
+                violations.push(violation!(
+                    R2,
+                    "no order explains what was answered of {name} up to {at_us} us, such as {what}"
+                ));
             }
         }
     }

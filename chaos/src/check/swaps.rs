@@ -3,7 +3,7 @@
 
 use super::index::{Index, Position, Scroll};
 use super::sweep::{Ceilings, sweep};
-use super::violation::Violation;
+use super::violation::{Violation, violation};
 use crate::history::{Action, Operation, Outcome};
 
 /// HTTP status if a condition does not hold.
@@ -20,7 +20,10 @@ pub fn scroll(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation
             || may_be_hidden(index, scroll, expected);
         if !explained {
             let write = index.describe(at);
-            violations.push(Violation::SwapAtWrongRevision { write, found });
+            violations.push(violation!(
+                R2,
+                "{write} was carried out when the scroll was at revision {found}"
+            ));
         }
     }
     refusals(index, scroll, violations);
@@ -59,7 +62,10 @@ fn refusals(index: &Index<'_>, scroll: &Scroll, violations: &mut Vec<Violation>)
             let settled = first_open_us.is_none_or(|open_us| open_us > returned_us);
             if settled && condition_held(index, scroll, operation, *expected, floor, &ceilings) {
                 let write = index.describe(at);
-                violations.push(Violation::SwapRefused { write });
+                violations.push(violation!(
+                    R2,
+                    "{write} was refused, though the scroll had that revision all the time"
+                ));
             }
         }
         index.shown(operation).unwrap_or_else(|| index.known_revision(at))

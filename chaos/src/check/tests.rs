@@ -8,13 +8,6 @@ mod speed;
 use super::*;
 use builder::{HistoryBuilder, append, swap, write};
 
-macro_rules! assert_fails {
-    ($builder:expr, $violation:pat) => {
-        let found = $builder.fails();
-        assert!(found.iter().any(|violation| matches!(violation, $violation)), "{found:?}");
-    };
-}
-
 #[test]
 fn a_correct_history_passes_and_is_summarized() {
     let builder = HistoryBuilder::default()
@@ -49,7 +42,7 @@ fn reported_unknown_outcome_is_settled_by_the_next_operation() {
         reported(write("b")).write(20, "c", 2).read(30, 3, &["b"]),
         reported(append("b")).read(20, 1, &["a"]).append(30, "c", 3).read(40, 3, &["a", "b", "c"]),
     ] {
-        assert_fails!(late, Violation::AppliedLate { .. });
+        late.fails_with("was applied after revision");
     }
 }
 
@@ -85,48 +78,48 @@ fn writes_of_unknown_outcome_may_show_or_not() {
 fn a_lost_write_is_detected() {
     let start =
         || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3);
-    assert_fails!(start().read(30, 3, &["a", "c"]), Violation::Lost { .. });
-    assert_fails!(start().read(30, 3, &["c"]), Violation::Lost { .. });
-    assert_fails!(start().read(30, 2, &["a", "b"]), Violation::StaleRead { .. });
-    assert_fails!(start().absent(30), Violation::Vanished { floor: 3, .. });
-    assert_fails!(start().read(30, 3, &[]), Violation::Emptied { .. });
-    assert_fails!(start(), Violation::NoFinalRead { .. });
+    start().read(30, 3, &["a", "c"]).fails_with("lacks the acknowledged");
+    start().read(30, 3, &["c"]).fails_with("lacks the acknowledged");
+    start().read(30, 2, &["a", "b"]).fails_with("a read of t.s showed revision");
+    start().absent(30).fails_with("nothing removed it since 3");
+    start().read(30, 3, &[]).fails_with("showed an empty text");
+    start().fails_with("was not read at the end");
     // An append of unknown outcome removes nothing.
     let unknown = start().unknown(25, append("u"));
-    assert_fails!(unknown.read(30, 4, &["b", "c", "u"]), Violation::Lost { .. });
+    unknown.read(30, 4, &["b", "c", "u"]).fails_with("lacks the acknowledged");
 }
 
 #[test]
 fn a_write_applied_twice_is_detected() {
     let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2);
-    assert_fails!(start().read(20, 2, &["a", "b", "b"]), Violation::Duplicated { .. });
+    start().read(20, 2, &["a", "b", "b"]).fails_with("shows b twice");
     // Applied again under a new revision.
-    assert_fails!(start().read(20, 3, &["a", "b"]), Violation::WrongRevision { .. });
+    start().read(20, 3, &["a", "b"]).fails_with("ends with b of revision");
     let refused = start().add(15, append("r"), Outcome::Refused { status: 503 });
-    assert_fails!(refused.read(20, 3, &["a", "b", "r"]), Violation::RefusedYetApplied { .. });
+    refused.read(20, 3, &["a", "b", "r"]).fails_with("which had been refused");
 }
 
 #[test]
 fn shared_revisions_are_detected() {
     let builder =
         HistoryBuilder::default().append(0, "a", 1).append(3, "b", 1).read(20, 1, &["a", "b"]);
-    assert_fails!(builder, Violation::RevisionShared { revision: 1, .. });
+    builder.fails_with("revision 1 of tenant t was given to");
     // The same holds if one of the revisions is known only from a read.
     let builder = HistoryBuilder::default().append(0, "a", 5).unknown(10, append("u"));
-    assert_fails!(builder.read(20, 5, &["a", "u"]), Violation::RevisionShared { .. });
+    builder.read(20, 5, &["a", "u"]).fails_with("was given to");
     let builder = HistoryBuilder::default().append(0, "a", 5).append(3, "a", 6).read(20, 6, &["a"]);
-    assert_fails!(builder, Violation::TokenReused { .. });
+    builder.fails_with("used token a twice");
 }
 
 #[test]
 fn revisions_against_real_time_are_detected() {
     let builder =
         HistoryBuilder::default().append(0, "a", 2).append(10, "b", 1).read(20, 2, &["b", "a"]);
-    assert_fails!(builder, Violation::OutOfOrder { revision: 1, floor: 2, .. });
+    builder.fails_with("got revision 1, but 2 had been answered");
     // A write sent after a read that showed a higher revision.
     let builder = HistoryBuilder::default().append(0, "a", 5).until(100).read(10, 5, &["a"]);
     let builder = builder.append(20, "b", 4).read(110, 5, &["b", "a"]);
-    assert_fails!(builder, Violation::OutOfOrder { revision: 4, floor: 5, .. });
+    builder.fails_with("got revision 4, but 5 had been answered");
 }
 
 #[test]
@@ -134,56 +127,56 @@ fn stale_reads_are_detected() {
     let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).until(100);
     // The write is not acknowledged yet, but a read has shown it.
     let builder = start().read(20, 2, &["a", "b"]).read(30, 1, &["a"]).read(110, 2, &["a", "b"]);
-    assert_fails!(builder, Violation::StaleRead { revision: 1, floor: 2, .. });
+    builder.fails_with("showed revision 1, but 2 had been answered");
     // A read shows a delete, and the next read ignores it.
     let builder = HistoryBuilder::default().append(0, "a", 1).delete(10, 2).until(100);
     let builder = builder.absent(20).read(30, 1, &["a"]).absent(110);
-    assert_fails!(builder, Violation::StaleRead { revision: 1, floor: 2, .. });
+    builder.fails_with("showed revision 1, but 2 had been answered");
     // The scroll is absent although its only delete came before the last write.
     let builder = HistoryBuilder::default().append(0, "a", 1).delete(10, 2).append(20, "b", 3);
-    assert_fails!(builder.absent(30), Violation::Vanished { floor: 3, .. });
+    builder.absent(30).fails_with("nothing removed it since 3");
 }
 
 #[test]
 fn a_removal_asked_for_later_explains_no_absence() {
     let builder = HistoryBuilder::default().append(0, "a", 1).absent(10).delete(20, 2).absent(30);
-    assert_fails!(builder, Violation::Vanished { floor: 1, .. });
+    builder.fails_with("nothing removed it since 1");
 }
 
 #[test]
 fn unknown_texts_and_texts_of_other_scrolls_are_found() {
     let start = || HistoryBuilder::default().append(0, "a", 1);
-    assert_fails!(start().read(10, 2, &["a", "zzz"]), Violation::Phantom { .. });
+    start().read(10, 2, &["a", "zzz"]).fails_with("which nobody wrote");
     let other = HistoryBuilder::default().append(0, "x", 1).elsewhere().append(0, "a", 1);
-    assert_fails!(other.read(10, 1, &["x", "a"]), Violation::WrongScroll { .. });
+    other.read(10, 1, &["x", "a"]).fails_with("which was written to");
     let early = start().read(10, 2, &["a", "b"]).append(20, "b", 2).read(30, 2, &["a", "b"]);
-    assert_fails!(early, Violation::FromTheFuture { .. });
+    early.fails_with("before it was sent");
 }
 
 #[test]
 fn reappearing_and_reordered_writes_are_detected() {
     let replaced = HistoryBuilder::default().append(0, "a", 1).write(10, "b", 2).append(20, "c", 3);
-    assert_fails!(replaced.read(30, 3, &["a", "b", "c"]), Violation::Resurrected { .. });
+    replaced.read(30, 3, &["a", "b", "c"]).fails_with("which was gone by then");
     let removed = HistoryBuilder::default().append(0, "a", 1).delete(10, 2).append(20, "c", 3);
-    assert_fails!(removed.read(30, 3, &["a", "c"]), Violation::Resurrected { .. });
+    removed.read(30, 3, &["a", "c"]).fails_with("which was gone by then");
 
     let three = HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2).append(20, "c", 3);
-    assert_fails!(three.read(30, 3, &["b", "a", "c"]), Violation::Reordered { .. });
+    three.read(30, 3, &["b", "a", "c"]).fails_with("out of order");
     // A write of unknown outcome that changes its position between two reads.
     let two =
         HistoryBuilder::default().append(0, "a", 1).unknown(5, append("u")).append(10, "b", 3);
     let wandering = two.read(20, 3, &["a", "u", "b"]).read(30, 3, &["u", "a", "b"]);
-    assert_fails!(wandering, Violation::Reordered { .. });
+    wandering.fails_with("out of order");
     // A write that should have replaced the scroll, but left an earlier line.
     let builder =
         HistoryBuilder::default().append(0, "a", 1).unknown(5, write("u")).append(10, "b", 3);
-    assert_fails!(builder.read(20, 3, &["a", "u", "b"]), Violation::Reordered { .. });
+    builder.read(20, 3, &["a", "u", "b"]).fails_with("out of order");
 }
 
 #[test]
 fn a_history_must_end_with_reads() {
     let early = HistoryBuilder::default().append(0, "a", 1).read(2, 1, &["a"]);
-    assert_fails!(early, Violation::NoFinalRead { .. });
+    early.fails_with("was not read at the end");
     // If everything was refused, no final read is necessary.
     HistoryBuilder::default().add(0, append("a"), Outcome::Refused { status: 503 }).passes();
 }
@@ -193,7 +186,7 @@ fn an_unknown_write_once_shown_stays() {
     let start = || HistoryBuilder::default().append(0, "a", 1).unknown(10, append("u"));
     let shown = || start().read(20, 2, &["a", "u"]).append(30, "b", 3);
     shown().read(40, 3, &["a", "u", "b"]).passes();
-    assert_fails!(shown().read(40, 3, &["a", "b"]), Violation::Lost { .. });
+    shown().read(40, 3, &["a", "b"]).fails_with("lacks the acknowledged");
 }
 
 #[test]
@@ -210,14 +203,14 @@ fn conditional_writes_are_held_to_their_condition() {
     unknown().read(40, 2, &["a", "b"]).passes();
 
     let wrong = start().swap(20, "c", 1, 3).read(30, 3, &["c"]);
-    assert_fails!(wrong, Violation::SwapAtWrongRevision { found: 2, .. });
+    wrong.fails_with("when the scroll was at revision 2");
     let present = start().swap(20, "c", 0, 3).read(30, 3, &["c"]);
-    assert_fails!(present, Violation::SwapAtWrongRevision { found: 2, .. });
+    present.fails_with("when the scroll was at revision 2");
     let refused = start().refused(20, swap("c", 2), 412).read(30, 2, &["a", "b"]);
-    assert_fails!(refused, Violation::SwapRefused { .. });
+    refused.fails_with("had that revision all the time");
     let absent = HistoryBuilder::default().append(0, "a", 1).delete(10, 2);
     let absent = absent.refused(20, swap("c", 0), 412).absent(30);
-    assert_fails!(absent, Violation::SwapRefused { .. });
+    absent.fails_with("had that revision all the time");
 }
 
 #[test]
@@ -227,11 +220,11 @@ fn repetitions_must_get_the_first_answer() {
         builder.add(10, Action::Again("a".into()), Outcome::Acked { revision })
     };
     again(1).read(20, 1, &["a"]).passes();
-    assert_fails!(again(2).read(20, 1, &["a"]), Violation::RepeatedDifferently { second: 2, .. });
+    again(2).read(20, 1, &["a"]).fails_with("its repetition was answered 2");
     // The repetition reveals the outcome of the first request.
     let lost = HistoryBuilder::default().append(0, "a", 1).unknown(10, append("u"));
     let lost = lost.add(20, Action::Again("u".into()), Outcome::Acked { revision: 2 });
-    assert_fails!(lost.append(30, "b", 3).read(40, 3, &["a", "b"]), Violation::Lost { .. });
+    lost.append(30, "b", 3).read(40, 3, &["a", "b"]).fails_with("lacks the acknowledged");
 }
 
 #[test]
@@ -240,18 +233,15 @@ fn stale_reads_show_an_earlier_state_and_are_marked() {
     let end = |builder: HistoryBuilder| builder.read(90, 2, &["a", "b"]);
     end(start().read(20, 1, &["a"]).stale(Some(7))).passes();
     end(start().absent(20).stale(Some(0))).passes();
-    assert_fails!(
-        end(start().read(20, 1, &["a"]).stale(None)),
-        Violation::UnmarkedStaleRead { .. }
-    );
+    end(start().read(20, 1, &["a"]).stale(None)).fails_with("is not marked as stale");
     let never = start().append(15, "c", 3).delete(20, 4).append(30, "d", 5);
     let never = never.read(40, 5, &["b", "d"]).stale(Some(7)).read(90, 5, &["d"]);
-    assert_fails!(never, Violation::Resurrected { .. });
+    never.fails_with("which was gone by then");
     let hole = start().append(15, "c", 3).read(40, 3, &["a", "c"]).stale(Some(7));
-    assert_fails!(hole.read(90, 3, &["a", "b", "c"]), Violation::Lost { .. });
+    hole.read(90, 3, &["a", "b", "c"]).fails_with("lacks the acknowledged");
     // A revision that a stale read showed is known afterwards.
     let builder = start().until(200).read(20, 2, &["a", "b"]).stale(Some(9)).read(30, 1, &["a"]);
-    assert_fails!(builder.read(210, 2, &["a", "b"]), Violation::StaleRead { .. });
+    builder.read(210, 2, &["a", "b"]).fails_with("a read of t.s showed revision");
 }
 
 #[test]
@@ -259,9 +249,9 @@ fn reads_without_revisions_are_placed_by_their_last_line() {
     let start = || HistoryBuilder::default().append(0, "a", 1).append(10, "b", 2);
     let end = |builder: HistoryBuilder| builder.read(90, 2, &["a", "b"]);
     end(start().read(20, 0, &["a", "b"]).glance()).passes();
-    assert_fails!(end(start().read(20, 0, &["a"]).glance()), Violation::StaleRead { .. });
-    assert_fails!(end(start().read(20, 0, &["b"]).glance()), Violation::Lost { .. });
-    assert_fails!(end(start().read(20, 0, &[]).glance()), Violation::Vanished { .. });
+    end(start().read(20, 0, &["a"]).glance()).fails_with("a read of t.s showed revision");
+    end(start().read(20, 0, &["b"]).glance()).fails_with("lacks the acknowledged");
+    end(start().read(20, 0, &[]).glance()).fails_with("nothing removed it since");
 }
 
 #[test]
@@ -272,18 +262,15 @@ fn historical_reads_show_the_last_state_up_to_their_revision() {
     end(start().read(30, 2, &["a"]).past(3)).passes();
     end(start().absent(30).past(1).absent(40).past(6)).passes();
 
-    assert_fails!(
-        end(start().read(30, 4, &["a", "b"]).past(3)),
-        Violation::PastTooNew { at: 3, shown: 4, .. }
-    );
+    end(start().read(30, 4, &["a", "b"]).past(3)).fails_with("at revision 3 showed revision 4");
     let old = end(start().read(30, 2, &["a"]).past(4));
-    assert_fails!(old, Violation::PastTooOld { shown: 2, revision: 4, .. });
-    assert_fails!(end(start().absent(30).past(4)), Violation::PastTooOld { shown: 0, .. });
+    old.fails_with("showed revision 2, not 4");
+    end(start().absent(30).past(4)).fails_with("showed revision 0, not 4");
     let deleted = end(start().read(30, 4, &["a", "b"]).past(6));
-    assert_fails!(deleted, Violation::PastTooOld { shown: 4, revision: 6, .. });
+    deleted.fails_with("showed revision 4, not 6");
     // The text of another revision.
-    assert_fails!(end(start().read(30, 2, &["a", "b"]).past(3)), Violation::WrongRevision { .. });
-    assert_fails!(end(start().read(30, 4, &["b"]).past(5)), Violation::Lost { .. });
+    end(start().read(30, 2, &["a", "b"]).past(3)).fails_with("ends with b of revision");
+    end(start().read(30, 4, &["b"]).past(5)).fails_with("lacks the acknowledged");
     // A write of unknown outcome may have deleted the scroll.
     let unknown = HistoryBuilder::default().append(0, "a", 2).unknown(10, Action::Delete);
     unknown.absent(30).past(4).absent(90).passes();
@@ -302,24 +289,24 @@ fn watchers_receive_every_last_change_in_order() {
     end(start().change(30, 2, false).change(30, 3, false).of("z")).passes();
 
     let never = end(start().change(30, 2, false));
-    assert_fails!(never, Violation::MissingChange { revision: 3, .. });
+    never.fails_with("did not receive the append of c to t.z, revision 3");
     // It was replaced only after the watcher had passed it.
     let late = start().change(24, 3, false).of("z").append(40, "d", 4).change(45, 4, false);
     let late = late.read(80, 4, &["a", "b", "d"]).read(80, 3, &["c"]).of("z").complete(90, 4);
-    assert_fails!(late, Violation::MissingChange { revision: 2, .. });
+    late.fails_with("did not receive the append of b to t.s, revision 2");
     let back = start().change(30, 3, false).of("z").change(31, 2, false);
-    assert_fails!(end(back), Violation::WatchedBackwards { revision: 2, before: 3, .. });
+    end(back).fails_with("received revision 2 after 3");
     let twice = start().change(30, 2, false).change(30, 3, false).of("z").change(31, 3, false);
-    assert_fails!(end(twice.of("z")), Violation::WatchedBackwards { revision: 3, .. });
+    end(twice.of("z")).fails_with("received revision 3 after 3");
     let early = start().change(30, 2, false).read(80, 2, &["a", "b"]).read(80, 3, &["c"]).of("z");
-    assert_fails!(early.complete(90, 2), Violation::NoFinalWatch { revision: 2, .. });
+    early.complete(90, 2).fails_with("no further than revision 2");
 
     let good = || start().change(5, 1, false).change(15, 2, false);
-    assert_fails!(end(good().change(25, 3, false)), Violation::WrongChange { revision: 3, .. });
+    end(good().change(25, 3, false)).fails_with("a watcher received revision 3");
     let deletion = end(good().change(25, 3, true).of("z"));
-    assert_fails!(deletion, Violation::WrongChange { revision: 3, .. });
+    deletion.fails_with("a watcher received revision 3");
     let invented = good().change(25, 3, false).of("z").change(30, 4, false);
-    assert_fails!(end(invented), Violation::WrongChange { revision: 4, .. });
+    end(invented).fails_with("a watcher received revision 4");
     // The text of a change is checked like that of a read.
     let seen = |tokens: &[&str]| Outcome::Seen {
         revision: Some(2),
@@ -331,7 +318,7 @@ fn watchers_receive_every_last_change_in_order() {
         end(builder.change(25, 3, false).of("z"))
     };
     with_text(&["a", "b"]).passes();
-    assert_fails!(with_text(&["b"]), Violation::Lost { .. });
+    with_text(&["b"]).fails_with("lacks the acknowledged");
 }
 
 #[test]
@@ -339,7 +326,7 @@ fn watchers_learn_of_deletions() {
     let start = || HistoryBuilder::default().append(0, "a", 1).change(5, 1, false).delete(10, 2);
     start().change(15, 2, true).absent(80).complete(90, 2).passes();
     let untold = start().absent(80).complete(90, 2);
-    assert_fails!(untold, Violation::MissingChange { revision: 2, .. });
+    untold.fails_with("did not receive client 1's removal of t.s, revision 2");
     // A watcher that never had the scroll need not know that it is gone.
     HistoryBuilder::default().append(0, "a", 1).delete(10, 2).absent(80).complete(90, 2).passes();
 
@@ -350,7 +337,7 @@ fn watchers_learn_of_deletions() {
     };
     start().change(15, 2, true).absent(80).complete(90, 2).passes();
     let untold = start().absent(80).complete(90, 2);
-    assert_fails!(untold, Violation::MissingDeletion { revision: 1, .. });
+    untold.fails_with("was deleted after 1");
     start().read(80, 1, &["a"]).complete(90, 1).passes();
 }
 
@@ -362,14 +349,14 @@ fn a_write_of_unknown_outcome_excuses_a_watcher_only_if_it_took_effect() {
     let end =
         |builder: HistoryBuilder, tokens: &[&str]| builder.read(80, 3, tokens).complete(90, 3);
     end(passed(), &["a", "u", "b"]).passes();
-    assert_fails!(end(passed(), &["a", "b"]), Violation::MissingChange { revision: 1, .. });
+    end(passed(), &["a", "b"]).fails_with("did not receive the append of a to t.s, revision 1");
 }
 
 #[test]
 fn a_refused_watch_is_a_violation() {
     let builder = HistoryBuilder::default().append(0, "a", 1).read(20, 1, &["a"]);
     let refused = builder.watch(30, Action::Watch, Outcome::Refused { status: 503 });
-    assert_fails!(refused, Violation::NoFinalWatch { revision: 0, .. });
+    refused.fails_with("no further than revision 0");
 }
 
 #[test]
@@ -379,8 +366,8 @@ fn searches_find_what_was_written_and_nothing_of_others() {
         |builder: HistoryBuilder| builder.read(90, 1, &["1-1"]).read(90, 1, &["2-1"]).elsewhere();
     end(start().search(10, "1-1", &[("s", "1-1")]).search(20, "2-1", &[])).passes();
     let foreign = end(start().search(10, "2-1", &[("s", "2-1")]));
-    assert_fails!(foreign, Violation::ForeignResult { .. });
-    assert_fails!(end(start().search(10, "1-1", &[])), Violation::NotFound { .. });
+    foreign.fails_with("found 2-1, which was written to");
+    end(start().search(10, "1-1", &[])).fails_with("did not find it");
     // It may have been overwritten before the search.
     let replaced = HistoryBuilder::default().append(0, "1-1", 1).write(10, "1-2", 2).until(30);
     replaced.search(20, "1-1", &[]).read(90, 2, &["1-2"]).passes();
@@ -401,17 +388,17 @@ fn atomic_batches_apply_completely_and_at_once() {
     end(both(), &["x", "a"], &["y", "b"]).passes();
 
     let half = pair(acked(3), Outcome::Refused { status: 412 });
-    assert_fails!(end(half, &["x", "a"], &["y"]), Violation::PartialBatch { id: 1, .. });
+    end(half, &["x", "a"], &["y"]).fails_with("of batch 1,");
     let between = || {
         let builder =
             pair(acked(3), acked(6)).append(12, "z", 5).of("z").read(90, 5, &["z"]).of("z");
         builder.read(90, 3, &["x", "a"]).of("x").read(90, 6, &["y", "b"]).of("y")
     };
     between().in_jobs().passes();
-    assert_fails!(between(), Violation::Interrupted { revision: 5, .. });
+    between().fails_with("revision 5 came between");
     let within = pair(acked(3), acked(6)).append(12, "z", 5).of("x");
     let within = within.read(90, 5, &["x", "a", "z"]).of("x").read(90, 6, &["y", "b"]).of("y");
-    assert_fails!(within.in_jobs(), Violation::Interrupted { revision: 5, .. });
+    within.in_jobs().fails_with("revision 5 came between");
     // A batch that runs as a job has not happened at a revision between its own.
     let before = |at| {
         let builder = pair(acked(3), acked(6)).read(30, 1, &["x"]).past(at).of("x");
@@ -420,10 +407,10 @@ fn atomic_batches_apply_completely_and_at_once() {
     before(5).in_jobs().passes();
     before(5).in_jobs().not_atomic().passes();
     for history in [before(5), before(3).in_jobs(), before(6).in_jobs()] {
-        assert_fails!(history, Violation::PastTooOld { shown: 1, revision: 3, .. });
+        history.fails_with("showed revision 1, not 3");
     }
     for history in [before(5), before(3).in_jobs(), before(6).in_jobs()] {
-        assert_fails!(history.not_atomic(), Violation::PastTooOld { revision: 3, .. });
+        history.not_atomic().fails_with("showed revision 1, not 3");
     }
     // A read shows one part of a batch of unknown outcome, so the other part must be there, too.
     let unknown = || pair(Outcome::Unknown { status: None }, Outcome::Unknown { status: None });
@@ -431,7 +418,7 @@ fn atomic_batches_apply_completely_and_at_once() {
     end(unknown(), &["x", "a"], &["y", "b"]).passes();
     let half = unknown().read(20, 3, &["x", "a"]).of("x").append(30, "c", 5).of("y");
     let half = half.read(90, 3, &["x", "a"]).of("x").read(90, 5, &["y", "c"]).of("y");
-    assert_fails!(half, Violation::Lost { .. });
+    half.fails_with("lacks the acknowledged");
 
     let torn = |x: &[&str], y: &[&str]| {
         let (rx, ry) = (x.len() as u64 * 2 - 1, y.len() as u64 * 2);
@@ -442,8 +429,8 @@ fn atomic_batches_apply_completely_and_at_once() {
     };
     torn(&["x"], &["y"]).passes();
     torn(&["x", "a"], &["y", "b"]).passes();
-    assert_fails!(torn(&["x", "a"], &["y"]), Violation::TornRead { id: 2, .. });
-    assert_fails!(torn(&["x"], &["y", "b"]), Violation::TornRead { id: 2, .. });
+    torn(&["x", "a"], &["y"]).fails_with("batch 2 shows");
+    torn(&["x"], &["y", "b"]).fails_with("batch 2 shows");
 }
 
 #[test]
@@ -458,7 +445,7 @@ fn quotas_hold_and_refuse_nothing_that_fits() {
 
     let over = start().append(15, "c", 3).append(16, "d", 4).read(80, 4, &["a", "b", "c", "d"]);
     let found = over.measured(90, 72, 70).fails();
-    let twice = |found: &Violation| matches!(found, Violation::QuotaExceeded { used: 72, .. });
+    let twice = |found: &Violation| found.message.contains("stored 72 bytes");
     assert_eq!(
         found.iter().filter(|found| twice(found)).count(),
         2,
@@ -466,15 +453,15 @@ fn quotas_hold_and_refuse_nothing_that_fits() {
     );
     // It is a violation even if the quota was exceeded only temporarily.
     let over = start().append(15, "c", 3).append(16, "d", 4).delete(20, 5).absent(80);
-    assert_fails!(over.measured(90, 0, 70), Violation::QuotaExceeded { used: 72, .. });
+    over.measured(90, 0, 70).fails_with("stored 72 bytes");
 
     let freed = start().delete(20, 3).refused(30, append("c"), 507).absent(80);
-    assert_fails!(freed.measured(90, 0, 140), Violation::QuotaRefused { used: 0, .. });
+    freed.measured(90, 0, 140).fails_with("had at most 0 bytes");
     // The refusal may have come before the concurrent delete.
     let beside = start().delete(20, 3).until(40).refused(30, append("c"), 507).absent(80);
     beside.measured(90, 0, 70).passes();
     let drift = start().read(80, 2, &["a", "b"]).measured(90, 70, 70);
-    assert_fails!(drift, Violation::UsageDrift { reported: 70, used: 68, .. });
+    drift.fails_with("stores 70 bytes, but its scrolls add up to 68");
 }
 
 #[test]
@@ -486,7 +473,7 @@ fn malformed_requests_must_be_refused() {
     with(Outcome::Refused { status: 400 }).read(20, 1, &["a"]).passes();
     with(Outcome::Unknown { status: None }).read(20, 1, &["a"]).passes();
     let accepted = with(Outcome::Acked { revision: 2 }).read(20, 1, &["a"]);
-    assert_fails!(accepted, Violation::MalformedAccepted { .. });
+    accepted.fails_with("was not refused");
     let stored = with(Outcome::Refused { status: 400 }).read(20, 2, &["a", "m"]);
-    assert_fails!(stored, Violation::RefusedYetApplied { .. });
+    stored.fails_with("which had been refused");
 }

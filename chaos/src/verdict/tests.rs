@@ -110,7 +110,7 @@ fn a_rolling_restart_must_not_fail_any_request() {
 #[test]
 fn a_violation_breaks_the_promise_it_is_about() {
     let scenario = Scenario::find("kill-leader").unwrap();
-    let lost = Violation::Lost { scroll: "t.s".into(), revision: 4, token: "x".into() };
+    let lost = Violation { promise: Some(Promise::R1), message: "x is lost".to_owned() };
     let (history, faults) = (writes(0.0..5.0), [fault(FaultKind::Kill)]);
     let evidence = Evidence {
         scenario: &scenario,

@@ -32,7 +32,7 @@ fn is_explained(history: &[Operation]) -> bool {
     match search(history, Sampling::default()) {
         Ok(_) => true,
         Err(violations) => {
-            let stuck = |found: &Violation| matches!(found, Violation::NotLinearizable { .. });
+            let stuck = |found: &Violation| found.message.starts_with("no order explains");
             assert!(violations.iter().all(stuck), "{violations:?}");
             false
         }
@@ -139,7 +139,10 @@ fn a_search_that_grows_too_large_says_so() {
     history.push(operation(3, (90, 95), Action::Read, seen(&["3", "5"])));
     let small = Sampling { budget: 20, ..Sampling::default() };
     let found = search(&history, small).unwrap_err();
-    assert!(matches!(found[..], [Violation::Undecided { .. }]), "{found:?}");
+    assert!(
+        matches!(&found[..], [one] if one.message.ends_with("exceeded its budget")),
+        "{found:?}"
+    );
     assert!(!is_explained(&history));
 }
 

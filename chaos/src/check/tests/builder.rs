@@ -156,6 +156,13 @@ impl HistoryBuilder {
     pub fn fails(&self) -> Vec<Violation> {
         check(&self.0).unwrap_err()
     }
+
+    /// Asserts that the checker reports a violation whose message contains this text.
+    #[track_caller]
+    pub fn fails_with(&self, message: &str) {
+        let found = self.fails();
+        assert!(found.iter().any(|found| found.message.contains(message)), "{found:?}");
+    }
 }
 
 pub fn append(token: &str) -> Action {
