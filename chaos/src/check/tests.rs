@@ -1,8 +1,7 @@
 //! Tests of the checker: correct histories pass, and for every way to break a promise there is a
-//! history that must fail. [`simulation`] generates histories of whole runs.
+//! history that must fail. The simulation supplies correct histories of whole runs.
 
 mod builder;
-mod simulation;
 mod speed;
 
 use super::*;

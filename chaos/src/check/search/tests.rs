@@ -1,5 +1,4 @@
-//! Tests the search on short histories. The tests of tier A also check that it accepts whole runs
-//! of a correct store and rejects corrupted ones.
+//! Tests the search on short histories. The simulation supplies correct histories of whole runs.
 
 use super::*;
 
@@ -53,6 +52,9 @@ fn overlapping_appends_go_either_way_but_not_both() {
     assert!(!is_explained(&with(&both)));
     assert!(!is_explained(&with(&[read((20, 25), &["b"])])), "a is lost");
     assert!(is_explained(&with(&[read((8, 25), &["b"])])));
+    assert!(!is_explained(&with(&[read((20, 25), &["a", "b", "a"])])), "a is applied twice");
+    let refused = operation(1, (11, 15), append("r"), Outcome::Refused { status: 503 });
+    assert!(!is_explained(&with(&[refused, read((20, 25), &["a", "b", "r"])])), "r was refused");
 }
 
 #[test]

@@ -52,10 +52,3 @@ fn time_grows_with_the_operations() {
     // time.
     assert!(large < small * 80 + Duration::from_secs(2), "{small:?}, then {large:?}");
 }
-
-/// Run by hand: `cargo test --release -p ranch-chaos ten_million -- --ignored --nocapture`.
-#[test]
-#[ignore = "takes gigabytes"]
-fn ten_million_operations_take_seconds() {
-    println!("10^7 operations checked in {:?}", measure(10_000_000));
-}
