@@ -8,7 +8,6 @@
 pub mod ageing;
 pub mod bad_day;
 pub mod bugs;
-mod cgroup;
 pub mod check;
 pub mod client;
 pub mod cluster;
