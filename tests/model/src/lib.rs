@@ -9,7 +9,7 @@
 //! | [`http`] | turns an operation into requests, and responses into JSON |
 //! | [`session`] | sends operations through a [`Driver`], and checks the responses |
 //! | [`shrink`](mod@shrink) | shortens the operations of a failure |
-//! | [`coverage`] | counts routes, statuses, and the pairs of features that have met |
+//! | [`coverage`] | counts operations, routes and statuses |
 //!
 //! The crate does no I/O, reads no clock, and depends on no other crate of Ranch, so it cannot
 //! share a mistake with them. To test a cluster, implement [`Driver`] and run a seed:

@@ -199,7 +199,7 @@ impl<D: Driver> Session<D> {
             let start_ms = self.driver.now_ms();
             self.sleep(ms).await;
             self.tenant.note_idle_time(Span { start_ms, end_ms: start_ms + ms });
-            self.coverage.count(op, &self.tenant, 200);
+            self.coverage.count(200);
             return self.await_expiries().await;
         }
         self.await_expiries().await?;
@@ -232,7 +232,7 @@ impl<D: Driver> Session<D> {
         if op.action.is_write() && (has_faults || op.fault.is_some()) {
             expected.success = expected.success.map(|first| repeated(first, true));
         }
-        self.coverage.count(&op, &self.tenant, status_of(&response));
+        self.coverage.count(status_of(&response));
         let success = judge(&expected, &response).map_err(Problem::Wrong)?.cloned();
         if op.action.is_write() {
             self.confirm(&op, time, success, expected).await?;

@@ -14,7 +14,6 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity}
 use rustix::time::ClockId;
 use tracing_subscriber::filter::Targets;
 
-use crate::run::pairs::{self, Pairs};
 use crate::run::{Outcome, never_reached};
 use crate::simulate::{Report, real_time};
 
@@ -51,7 +50,6 @@ struct Totals {
     counts: BTreeMap<String, u64>,
     /// The highest value of each cost, and its seed.
     peaks: BTreeMap<String, (u64, u64)>,
-    pairs: Pairs,
     simulated: Duration,
     processor_time: Duration,
 }
@@ -142,7 +140,6 @@ impl Totals {
             let peak = self.peaks.entry(name).or_default();
             *peak = (value, seed).max(*peak);
         }
-        self.pairs.extend(report.outcome.pairs);
         if let Some(failure) = report.outcome.failure {
             self.failed.push(seed);
             println!("seed {seed} failed: {}", failure.trim_end().replace('\n', "\n    "));
@@ -156,9 +153,6 @@ impl Totals {
 
     /// Prints the summary, and returns whether all seeds have passed.
     fn print(mut self, real: Duration) -> bool {
-        if self.seeds > 1 {
-            println!("{}", pairs::table(&self.pairs));
-        }
         for (name, count) in &self.counts {
             println!("{count:>10}  {name}");
         }

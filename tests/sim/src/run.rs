@@ -11,7 +11,6 @@ mod machines;
 mod model;
 mod nemesis;
 mod operator;
-pub mod pairs;
 mod plan;
 mod rare_paths;
 mod recovery;
@@ -52,7 +51,6 @@ pub struct Outcome {
     pub counts: BTreeMap<String, u64>,
     /// The highest value of each cost.
     pub peaks: BTreeMap<String, u64>,
-    pub pairs: pairs::Pairs,
 }
 
 /// Runs the plan of a seed on an empty cluster.

@@ -82,11 +82,6 @@ impl Features {
     }
 
     #[must_use]
-    pub fn union(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    #[must_use]
     pub fn without(self, features: &[Feature]) -> Self {
         self.iter().filter(|feature| !features.contains(feature)).collect()
     }

@@ -79,10 +79,6 @@ impl Retention {
 }
 
 impl Tenant {
-    pub fn retention(&self) -> &Retention {
-        &self.retention
-    }
-
     /// Allows the history to drop the versions whose retention ends by this time.
     pub fn age_history(&mut self, until_ms: u64) {
         let retention = &mut self.retention;
@@ -228,10 +224,6 @@ impl Tenant {
 
     fn is_erased(&self, version: &Change) -> bool {
         self.retention.erased.contains(&version.revision)
-    }
-
-    pub fn has_erased_versions(&self) -> bool {
-        !self.retention.erased.is_empty()
     }
 
     /// Whether the history has the whole state of the tenant at a revision.

@@ -53,9 +53,6 @@ fn main() -> ExitCode {
     let (seeds, time_limit) =
         (seed..seed.saturating_add(seeds.get()), seconds.map(Duration::from_secs));
     let totals = Campaign { seeds, without, jobs, fail_fast, time_limit }.run();
-    if totals.seeds > 1 {
-        println!("{}", totals.coverage.table_of_pairs());
-    }
     let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
     let (used, operations) = (used.as_secs_f64(), totals.coverage.operations as f64);
     println!("{used:.1} s of processor time: {:.0} operations a second", operations / used);

@@ -49,7 +49,6 @@ impl ModelClient {
         }
         counts.add(OPERATIONS, self.0.coverage().operations);
         counts.add(ABANDONED, self.0.is_abandoned().into());
-        counts.add_model_pairs(&self.0.coverage().pairs());
         Ok(())
     }
 }

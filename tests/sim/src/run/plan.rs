@@ -19,7 +19,6 @@ use ranch_proto::versions::FORMATS;
 
 use super::fault::Fault;
 use super::operator::ERASE_WITHIN_S;
-use super::pairs;
 use super::sites::Sites;
 use crate::cluster::{ADMIN_KEY, Host, base_config, node_config};
 pub use users::UserPlan;
@@ -316,7 +315,7 @@ impl Plan {
     }
 
     pub fn model_environment(&self) -> Environment {
-        let mut features = Features::all().without(&pairs::UNUSED);
+        let mut features = Features::all().without(&[Feature::Mcp, Feature::Faults]);
         if self.has(Fault::ClockJump) {
             // Uploads expire by the time of day.
             features = features.without(&[Feature::Times, Feature::Uploads]);

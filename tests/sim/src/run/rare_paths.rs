@@ -8,9 +8,9 @@ use ranch_chaos::check::QUOTA_EXCEEDED;
 use ranch_chaos::folders::check::{FolderHistory, Request};
 use ranch_chaos::history::{Action, GONE, Operation, Outcome};
 use ranch_chaos::locks::check::LockHistory;
-use ranch_model::Feature;
 
-use super::{files, model, pairs, team, users};
+use super::fault::Fault;
+use super::{files, model, operator, team, users};
 
 /// Paths in the servers and the real client: parts of log messages, or the names that they pass to
 /// [`ranch_platform::host::reached`].
@@ -112,7 +112,6 @@ const IN_CLIENTS: [&str; 18] = [
 pub struct Counts {
     sums: Mutex<BTreeMap<String, u64>>,
     peaks: Mutex<BTreeMap<String, u64>>,
-    model_pairs: Mutex<BTreeSet<(Feature, Feature)>>,
 }
 
 impl Counts {
@@ -126,10 +125,6 @@ impl Counts {
         let mut peaks = self.peaks.lock();
         let peak = peaks.entry(name.to_owned()).or_default();
         *peak = value.max(*peak);
-    }
-
-    pub fn add_model_pairs(&self, pairs: &BTreeSet<(Feature, Feature)>) {
-        self.model_pairs.lock().extend(pairs);
     }
 
     pub fn add_logged(&self, logged: &BTreeMap<String, u64>) {
@@ -178,8 +173,7 @@ impl Counts {
 
     pub fn into_outcome(self, failure: Option<String>) -> super::Outcome {
         let (counts, peaks) = (self.sums.into_inner(), self.peaks.into_inner());
-        let pairs = pairs::of_run(&counts, &self.model_pairs.into_inner());
-        super::Outcome { failure, counts, peaks, pairs }
+        super::Outcome { failure, counts, peaks }
     }
 }
 
@@ -189,7 +183,10 @@ pub fn never_reached(total: &BTreeMap<String, u64>) -> Vec<String> {
     let in_clients = IN_CLIENTS.into_iter().chain(files::RARE_PATHS).chain(team::RARE_PATHS);
     let paths =
         IN_SERVERS.into_iter().chain(users::RARE_PATHS).chain(in_clients).map(str::to_owned);
-    pairs::events()
+    let faults = Fault::WEIGHTS.iter().map(|(fault, _)| fault.counter());
+    let operations = operator::Operation::ALL.map(operator::Operation::counter);
+    faults
+        .chain(operations)
         .chain(paths)
         .filter(|name| total.get(name).is_none_or(|count| *count == 0))
         .collect()
