@@ -3,18 +3,19 @@
 use std::fs;
 use std::time::Duration;
 
-use ranch_chaos::Layout;
 use ranch_chaos::ranch::ADMIN_KEY;
+use ranch_chaos::{Cluster, Layout};
 use ranch_net::link::Lane;
 use ranch_net::tls::Identity;
 use ranch_proto::NodeId;
-use serde_json::Value;
 
-use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refused_certificates::{links, node, security_of, soon, wait_for_link};
+use crate::lifecycle::status::wait;
 use crate::lifecycle::tls::{certs, secure};
 use crate::lifecycle::{LIMIT, TENANT, load};
-use crate::support::{cli, judge_without_failures, refusal, stdout, wait_for_status, wait_until};
+use crate::support::{
+    cli, judge_without_failures, launch, ranch_with, refusal, stdout, wait_for_status, wait_until,
+};
 
 const RECOVERY_KEY: &str = "pmb-v1-a-key-that-replaces-a-lost-one";
 /// A request for a scroll of the tenant.
@@ -22,9 +23,9 @@ const SELECT: &str = "/api/v2/select?tenant=will";
 
 #[tokio::test]
 async fn an_admin_key_is_replaced_and_access_is_regained_after_a_loss() {
-    let (mut growing, _) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let leader = growing.status().await.unwrap()["meta"]["leader"].as_u64().unwrap() as u32;
-    let ranch = &mut growing.ranch;
+    let (mut ranch, _) = ranch_with(TENANT).await;
+    let leader = ranch.cluster().await.unwrap().meta.as_ref().unwrap().leader.unwrap();
+    let ranch = &mut ranch;
     let last = refusal(&cli(ranch, "", ["admin-key", "revoke", "first"]).await);
     assert!(last.contains("first is the last valid admin key"), "{last}");
     stdout(&cli(ranch, "", ["tenant", "quota", TENANT, "7"]).await);
@@ -63,8 +64,8 @@ async fn an_admin_key_is_replaced_and_access_is_regained_after_a_loss() {
 
 #[tokio::test]
 async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
-    let (growing, key) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &growing.ranch;
+    let (ranch, key) = launch(&secure(), TENANT).await;
+    let ranch = &ranch;
     let running = load(ranch, &key, 71).await;
     let (dir, old) = (ranch.certs().unwrap(), ranch.dir().join("old.crt"));
     fs::copy(dir.join("router.crt"), &old).unwrap();
@@ -73,8 +74,8 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
     let link = wait_for_link(&stolen, Lane::Data).await;
     let mut client = stolen.client(NodeId(1)).await.unwrap();
     let mut events = client.watch(stolen.options().watch_request(0)).await.unwrap().into_inner();
-    let status = growing.status().await.unwrap();
-    let id = status["routers"][0]["certificate"].as_str().unwrap();
+    let status = ranch.cluster().await.unwrap();
+    let id = status.routers[0].certificate.as_deref().unwrap();
     assert!(stdout(&certs(ranch, &["show"]).await).contains(id));
 
     let rotated = stdout(&certs(ranch, &["rotate", "router"]).await);
@@ -92,13 +93,13 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
     tokio::time::timeout(LIMIT, ended).await.expect("the watch ends");
     let error = stolen.node_status(NodeId(1), soon()).await.unwrap_err().to_string();
     assert!(error.contains("is revoked"), "{error}");
-    let is_replaced = |status: &Value| {
-        let routers = status["routers"].as_array();
-        routers.is_some_and(|all| all.len() == 1 && all[0]["certificate"] != id)
-            && status["routers"][0]["port"].is_u64()
-            && status["revoked_certificates"][0] == id
+    let is_replaced = |status: &Cluster| {
+        status.routers.len() == 1
+            && status.routers[0].certificate.as_deref() != Some(id)
+            && status.routers[0].port.is_some()
+            && status.revoked_certificates == [id]
     };
-    growing.wait("the router to use its new certificate", is_replaced).await;
+    wait(ranch, "the router to use its new certificate", is_replaced).await;
     judge_without_failures(ranch, running).await;
 
     // R26: a node's certificate can be revoked, but not a second one.
@@ -109,8 +110,8 @@ async fn the_certificate_of_routers_is_replaced_and_revoked_under_load() {
 
 #[tokio::test]
 async fn a_revoked_certificate_is_not_admitted_while_a_node_starts() {
-    let (mut growing, _) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &mut growing.ranch;
+    let (mut ranch, _) = launch(&secure(), TENANT).await;
+    let ranch = &mut ranch;
     let (dir, addr) = (ranch.certs().unwrap(), ranch.node_config(1).unwrap().addr);
     let stolen = links(3, security_of(dir, "node3", &node(3)), addr);
     let call = async || {
@@ -139,8 +140,8 @@ async fn a_revoked_certificate_is_not_admitted_while_a_node_starts() {
 
 #[tokio::test]
 async fn a_stolen_certificate_leaves_the_shared_admin_key_reported_until_it_is_revoked() {
-    let (growing, _) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &growing.ranch;
+    let (ranch, _) = launch(&secure(), TENANT).await;
+    let ranch = &ranch;
     let file = ranch.certs().unwrap().join("node3.crt");
     let left = stdout(&certs(ranch, &["revoke", file.to_str().unwrap(), "--stolen"]).await);
     assert!(left.contains("may have the admin key first"), "{left}");
@@ -159,8 +160,8 @@ async fn a_stolen_certificate_leaves_the_shared_admin_key_reported_until_it_is_r
 /// R26: a shard that has lost its majority needs the nodes that are down.
 #[tokio::test]
 async fn the_certificate_of_a_node_that_is_down_passes_the_majority_check() {
-    let (mut growing, _) = GrowingRanch::launch(&Layout { nodes: 5, ..secure() }, 5).await;
-    let ranch = &mut growing.ranch;
+    let (mut ranch, _) = launch(&Layout { nodes: 5, ..secure() }, TENANT).await;
+    let ranch = &mut ranch;
     let down = ranch.cluster().await.unwrap().shards[0].replicas[..2].to_vec();
     for id in &down {
         ranch.node(*id).unwrap().stop(LIMIT).await.unwrap();

@@ -8,9 +8,9 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Layout, Ranch};
 use serde_json::{Value, json};
 
-use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::join::{NewMachine, last_error, plain};
 use crate::lifecycle::refusals::{cluster_state, matches};
+use crate::lifecycle::status::wait_until_settled;
 use crate::lifecycle::{LIMIT, TENANT, judge, load};
 use crate::support::{launch, start_and_wait};
 
@@ -47,11 +47,11 @@ async fn machines(ranch: &Ranch) -> Option<Value> {
 #[tokio::test]
 async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
     // Without TLS, because a certificate of another CA would be refused first.
-    let (mut growing, key) = GrowingRanch::launch(&plain(), 3).await;
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    let before = cluster_state(&growing).await;
-    growing.ranch.node(1).unwrap().stop(LIMIT).await.unwrap();
-    let running = load(&growing.ranch, &key, 73).await;
+    let (mut ranch, key) = launch(&plain(), TENANT).await;
+    wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+    let before = cluster_state(&ranch).await;
+    ranch.node(1).unwrap().stop(LIMIT).await.unwrap();
+    let running = load(&ranch, &key, 73).await;
     for nodes in [1, 3] {
         let (mut other, other_key) = launch_with_scroll(nodes).await;
         let known = machines(&other).await.unwrap();
@@ -61,7 +61,7 @@ async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
         let identity = other.node_config(1).unwrap().data_dir.join("identity.toml");
         let theirs = fs::read_to_string(&identity).unwrap();
 
-        refused(&growing, &other, nodes).await;
+        refused(&ranch, &other, nodes).await;
         assert_eq!(
             fs::read_to_string(&identity).unwrap(),
             theirs,
@@ -77,20 +77,20 @@ async fn data_of_another_ranch_is_refused_and_neither_ranch_changes() {
     }
     running.progress(50, LIMIT).await.expect("requests succeed");
     assert_eq!(running.failed(), 0, "no request failed");
-    growing.ranch.node(1).unwrap().start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    assert_eq!(cluster_state(&growing).await, before);
-    judge(&growing.ranch, running).await;
+    ranch.node(1).unwrap().start().unwrap();
+    wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+    assert_eq!(cluster_state(&ranch).await, before);
+    judge(&ranch, running).await;
 }
 
 /// Starts node 1 of one ranch with the data of node 1 of another one.
-async fn refused(growing: &GrowingRanch, other: &Ranch, nodes: u32) {
+async fn refused(ranch: &Ranch, other: &Ranch, nodes: u32) {
     let data_dir =
         |ranch: &Ranch| format!("\"{}\"", ranch.node_config(1).unwrap().data_dir.display());
-    let config = fs::read_to_string(growing.ranch.config()).unwrap();
-    let with_other_data = config.replace(&data_dir(&growing.ranch), &data_dir(other));
+    let config = fs::read_to_string(ranch.config()).unwrap();
+    let with_other_data = config.replace(&data_dir(ranch), &data_dir(other));
     assert_ne!(with_other_data, config);
-    let new_machine = NewMachine::new(growing, &format!("mistaken{nodes}"));
+    let new_machine = NewMachine::new(ranch, &format!("mistaken{nodes}"));
     let file = new_machine.dir.join("mistaken.toml");
     fs::write(&file, with_other_data).unwrap();
     let mut process =
@@ -100,7 +100,7 @@ async fn refused(growing: &GrowingRanch, other: &Ranch, nodes: u32) {
     assert_eq!(ended.code(), Some(78), "{nodes}: {}", process.log());
     assert!(matches(&last_error(&process), REFUSED_NODE_ERROR), "{nodes}: {}", process.log());
     assert!(process.log().contains(OTHER_NODES_ERROR), "{nodes}: {}", process.log());
-    let logs = growing.ranch.logs();
+    let logs = ranch.logs();
     let reporting = logs.iter().filter(|(_, log)| log.contains(OTHER_NODES_ERROR)).count();
     assert!(reporting > 0, "{nodes}: no node has logged the refusal");
 }

@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use ranch_chaos::Ranch;
 use ranch_chaos::process::Process;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
 use tokio::process::Command;
 
-use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::lifecycle::{LIMIT, tls};
+use crate::lifecycle::{LIMIT, TENANT, tls};
 use crate::support::{
-    assert_contains, assert_refused, binary, extra_router, refusal, stdout, text, wait_until,
+    assert_contains, assert_refused, binary, extra_router, ranch_with, refusal, stdout, text,
+    wait_until,
 };
 
 /// A second router, with HTTPS.
@@ -77,8 +77,8 @@ async fn create_certificates(ranch: &Ranch, dir: &Path) {
 
 #[tokio::test]
 async fn clients_use_https() {
-    let (growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let router = HttpsRouter::start(&growing.ranch).await;
+    let (ranch, key) = ranch_with(TENANT).await;
+    let router = HttpsRouter::start(&ranch).await;
     let bearer = format!("Authorization: Bearer {key}");
     let path = "/api/v2/insert?p=notes&c=1.1.1/1.1.1/1.1.2";
     for (flags, version) in [
@@ -130,8 +130,8 @@ async fn commands(router: &HttpsRouter, key: &str) {
 
 #[tokio::test]
 async fn an_https_certificate_is_replaced_under_load() {
-    let (growing, key) = GrowingRanch::launch(&Layout::default(), 3).await;
-    let ranch = &growing.ranch;
+    let (ranch, key) = ranch_with(TENANT).await;
+    let ranch = &ranch;
     let router = HttpsRouter::start(ranch).await;
     let bearer = format!("Authorization: Bearer {key}");
     let next = ranch.dir().join("https.next");

@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_chaos::Layout;
 use ranch_chaos::layout::free_ports;
 use ranch_chaos::process::{Process, Recipe};
 use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::reaper::Reaper;
+use ranch_chaos::{Cluster, Layout, Ranch};
 use serde_json::Value;
 
-use crate::lifecycle::growing_ranch::{GrowingRanch, leads, loads};
 use crate::lifecycle::refusals::{cluster_state, matches};
-use crate::lifecycle::{LIMIT, judge, load};
-use crate::support::{BINARY, cli, path, stdout};
+use crate::lifecycle::status::{leads, wait, wait_until_settled};
+use crate::lifecycle::{LIMIT, TENANT, judge, load};
+use crate::support::{BINARY, cli, launch, path, stdout};
 
 const OTHER_RANCH: &str = "the token is of another ranch: make one with `ranch node token` in this \
                        one, or correct the address";
@@ -40,8 +40,8 @@ pub struct NewMachine {
 }
 
 impl NewMachine {
-    pub fn new(growing: &GrowingRanch, name: &str) -> Self {
-        let dir = growing.ranch.dir().join(format!("machine-{name}"));
+    pub fn new(ranch: &Ranch, name: &str) -> Self {
+        let dir = ranch.dir().join(format!("machine-{name}"));
         std::fs::create_dir_all(&dir).unwrap();
         let addr = free_ports(1).unwrap()[0];
         Self { dir, addr, reaper: Arc::new(Reaper::start().unwrap()) }
@@ -94,44 +94,44 @@ pub fn last_error(process: &Process) -> String {
     log.lines().rfind(|line| line.starts_with("ranch: ")).unwrap_or_default().to_owned()
 }
 
-pub async fn token(growing: &GrowingRanch, key: &str, more: &[&str]) -> String {
+pub async fn token(ranch: &Ranch, key: &str, more: &[&str]) -> String {
     let args = ["node", "token", "--json"].iter().chain(more);
-    let made: Value = serde_json::from_str(&stdout(&cli(&growing.ranch, key, args).await)).unwrap();
+    let made: Value = serde_json::from_str(&stdout(&cli(ranch, key, args).await)).unwrap();
     made["token"].as_str().unwrap().to_owned()
 }
 
 /// Lets the machine `late` join as node `id` and get its share. Then restarts it with only its data
 /// directory, and returns that process.
 pub async fn join_and_restart(
-    growing: &GrowingRanch,
+    ranch: &Ranch,
     new_machine: &NewMachine,
     id: u32,
     token: &str,
     options: &[&str],
 ) -> Process {
-    let (at, addr) = (growing.ranch.node_config(2).unwrap().addr, new_machine.addr.to_string());
+    let (at, addr) = (ranch.node_config(2).unwrap().addr, new_machine.addr.to_string());
     let mut joined = new_machine.joining_as(at, token, "late", &addr, options);
     joined.start().unwrap();
-    let status = growing.wait_until_settled(&[1, 2, 3, id], 3).await;
-    assert_eq!(status["nodes"][3]["name"], "late", "{status:#}");
-    assert_eq!(status["nodes"][3]["addr"], addr);
-    assert_eq!(loads(&status)[&u64::from(id)], 3, "{status:#}");
+    let status = wait_until_settled(ranch, &[1, 2, 3, id], 3).await;
+    assert_eq!(status.nodes[3].name, "late", "{status:#?}");
+    assert_eq!(status.nodes[3].addr, addr);
+    assert_eq!(status.replicas_on(id), 3, "{status:#?}");
     assert!(joined.log().contains(&format!("late is node {id} of test")), "{}", joined.log());
     stop(&mut joined).await;
     assert!(!joined.log().contains(&token[20..]), "the token is in the log");
-    restart(growing, new_machine, id, &[]).await
+    restart(ranch, new_machine, id, &[]).await
 }
 
-async fn restart(growing: &GrowingRanch, machine: &NewMachine, id: u32, more: &[&str]) -> Process {
+async fn restart(ranch: &Ranch, machine: &NewMachine, id: u32, more: &[&str]) -> Process {
     let data = machine.data();
     let mut process = machine.process(&[&["node", "--data-dir", path(&data)], more].concat());
     process.start().unwrap();
-    let is_back = |status: &Value| {
-        status["nodes"][3]["state"] == "up"
-            && status["problems"].as_array().is_some_and(Vec::is_empty)
-            && leads(status).contains_key(&u64::from(id))
+    let is_back = |status: &Cluster| {
+        status.nodes[3].state == "up"
+            && status.problems.is_empty()
+            && leads(status).contains_key(&id)
     };
-    growing.wait("the node to be back", is_back).await;
+    wait(ranch, "the node to be back", is_back).await;
     process
 }
 
@@ -143,18 +143,18 @@ pub async fn stop(process: &mut Process) {
 /// restarts with only its data directory, or with the others' `ranch.toml`.
 #[tokio::test]
 async fn a_machine_joins_by_token_and_restarts_with_stored_settings() {
-    let (growing, key) = GrowingRanch::launch(&plain(), 3).await;
-    let running = load(&growing.ranch, &key, 71).await;
-    let token = token(&growing, &key, &[]).await;
-    let new_machine = NewMachine::new(&growing, "late");
-    stop(&mut join_and_restart(&growing, &new_machine, 4, &token, &[]).await).await;
-    for more in [["--name", "late"], ["--config", path(growing.ranch.config())]] {
-        stop(&mut restart(&growing, &new_machine, 4, &more).await).await;
+    let (ranch, key) = launch(&plain(), TENANT).await;
+    let running = load(&ranch, &key, 71).await;
+    let token = token(&ranch, &key, &[]).await;
+    let new_machine = NewMachine::new(&ranch, "late");
+    stop(&mut join_and_restart(&ranch, &new_machine, 4, &token, &[]).await).await;
+    for more in [["--name", "late"], ["--config", path(ranch.config())]] {
+        stop(&mut restart(&ranch, &new_machine, 4, &more).await).await;
     }
     assert_eq!(running.failed(), 0, "no request failed");
     // The other nodes are a majority without it.
-    growing.wait("the node to be down", |status| status["nodes"][3]["state"] == "down").await;
-    judge(&growing.ranch, running).await;
+    wait(&ranch, "the node to be down", |status| status.nodes[3].state == "down").await;
+    judge(&ranch, running).await;
 }
 
 /// Runs a machine that must be refused: it exits with the cause and the remedy, and has stored
@@ -171,20 +171,20 @@ pub async fn refused(new_machine: &NewMachine, mut process: Process, expected: &
 /// side.
 #[tokio::test]
 async fn refused_joins_are_explained_and_change_nothing() {
-    let (mut growing, key) = GrowingRanch::launch(&plain(), 3).await;
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    let good: &str = &token(&growing, &key, &["--uses", "1"]).await;
-    let short = token(&growing, &key, &["--lifetime-s", "1"]).await;
+    let (mut ranch, key) = launch(&plain(), TENANT).await;
+    wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+    let good: &str = &token(&ranch, &key, &["--uses", "1"]).await;
+    let short = token(&ranch, &key, &["--lifetime-s", "1"]).await;
     // Trying the token before it has expired would use it.
     tokio::time::sleep(Duration::from_millis(1_200)).await;
-    let at = growing.ranch.node_config(1).unwrap().addr;
-    let taken = growing.ranch.node_config(2).unwrap().addr.to_string();
+    let at = ranch.node_config(1).unwrap().addr;
+    let taken = ranch.node_config(2).unwrap().addr.to_string();
     let (ranch_part, random) = good["ranch-join-".len()..].split_once('-').unwrap();
     let wrong = format!("ranch-join-{ranch_part}-{}", "0".repeat(random.len()));
     let other_ranch = format!("ranch-join-ffffffff-{random}");
-    let new_machine = NewMachine::new(&growing, "x");
+    let new_machine = NewMachine::new(&ranch, "x");
     let own = new_machine.addr.to_string();
-    let before = cluster_state(&growing).await;
+    let before = cluster_state(&ranch).await;
     for (token, name, addr, versions, expected) in [
         (wrong.as_str(), "x", own.as_str(), None, "not one of this ranch: make a new one with"),
         (&short, "x", &own, None, "the token has expired: make a new one with"),
@@ -199,16 +199,16 @@ async fn refused_joins_are_explained_and_change_nothing() {
         process.set_env("RANCH_TEST_VERSIONS", versions);
         refused(&new_machine, process, expected).await;
     }
-    join_with_certificate(&growing, &new_machine, good).await;
-    assert_eq!(cluster_state(&growing).await, before);
-    join_at_the_address_of_a_stopped_node(&mut growing, &new_machine, good).await;
-    assert_eq!(cluster_state(&growing).await, before);
+    join_with_certificate(&ranch, &new_machine, good).await;
+    assert_eq!(cluster_state(&ranch).await, before);
+    join_at_the_address_of_a_stopped_node(&mut ranch, &new_machine, good).await;
+    assert_eq!(cluster_state(&ranch).await, before);
 
     // The failed attempts have not used up the token. One successful join does.
     let mut first = new_machine.joining(at, good, "x");
     first.start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3, 4], 3).await;
-    let second = NewMachine::new(&growing, "y");
+    wait_until_settled(&ranch, &[1, 2, 3, 4], 3).await;
+    let second = NewMachine::new(&ranch, "y");
     let expected = "as many machines as it may: make a new one with `ranch node token`";
     refused(&second, second.joining(at, good, "y"), expected).await;
     // A member cannot join again.
@@ -221,13 +221,13 @@ async fn refused_joins_are_explained_and_change_nothing() {
 }
 
 /// Joins with a certificate in a ranch without TLS.
-async fn join_with_certificate(growing: &GrowingRanch, new_machine: &NewMachine, token: &str) {
+async fn join_with_certificate(ranch: &Ranch, new_machine: &NewMachine, token: &str) {
     let certs = new_machine.dir.join("certs").to_string_lossy().into_owned();
     for args in [&["init", "--ca-only"][..], &["issue", "x", "--id", "9"]] {
         let args = [args, &["--dir", &certs]].concat();
-        stdout(&crate::lifecycle::tls::certs(&growing.ranch, &args).await);
+        stdout(&crate::lifecycle::tls::certs(ranch, &args).await);
     }
-    let at = growing.ranch.node_config(1).unwrap().addr;
+    let at = ranch.node_config(1).unwrap().addr;
     let own = new_machine.addr.to_string();
     let process = new_machine.joining_as(at, token, "x", &own, &["--tls-dir", &certs]);
     let expected = "there is no TLS at … join without --tls-dir and without [tls] dir";
@@ -236,19 +236,19 @@ async fn join_with_certificate(growing: &GrowingRanch, new_machine: &NewMachine,
 
 /// Joins with the address of a stopped machine, which only the ranch can know.
 async fn join_at_the_address_of_a_stopped_node(
-    growing: &mut GrowingRanch,
+    ranch: &mut Ranch,
     new_machine: &NewMachine,
     token: &str,
 ) {
-    let at = growing.ranch.node_config(1).unwrap().addr;
-    let third = growing.ranch.node_config(3).unwrap().addr.to_string();
-    growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
+    let at = ranch.node_config(1).unwrap().addr;
+    let third = ranch.node_config(3).unwrap().addr.to_string();
+    ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
     let expected = format!(
         "cannot have the address {third}: node 3 has it; give it another one, or remove node 3 \
          first if this machine is to take its place"
     );
     let process = new_machine.joining_as(at, token, "x", &third, &[]);
     refused(new_machine, process, &expected).await;
-    growing.ranch.node(3).unwrap().start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
+    ranch.node(3).unwrap().start().unwrap();
+    wait_until_settled(ranch, &[1, 2, 3], 3).await;
 }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ranch_chaos::Ranch;
 use ranch_chaos::process::Process;
 use ranch_chaos::wait::until;
 use ranch_net::link::{JoinCallError, ask_to_join};
@@ -13,13 +14,13 @@ use ranch_net::tls::Security;
 use ranch_proto::schema::{JoinRequest, NodeRecord};
 use ranch_proto::versions::SupportedVersions;
 
-use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::join::{NewMachine, join_and_restart, refused, stop, token};
 use crate::lifecycle::refusals::cluster_state;
 use crate::lifecycle::refused_certificates::{expire, node, security_of};
+use crate::lifecycle::status::{wait_until_settled, wait_until_without_problems};
 use crate::lifecycle::tls::{certs, secure};
-use crate::lifecycle::{LIMIT, load};
-use crate::support::{assert_contains, cli, judge_without_failures, path, refusal, stdout};
+use crate::lifecycle::{LIMIT, TENANT, load};
+use crate::support::{assert_contains, cli, judge_without_failures, launch, path, refusal, stdout};
 
 impl NewMachine {
     /// Directory of its certificates.
@@ -52,65 +53,60 @@ impl NewMachine {
 /// the other one, too.
 #[tokio::test]
 async fn machines_join_by_certificate_and_restart_with_stored_settings() {
-    let (growing, key) = GrowingRanch::launch(&secure(), 3).await;
-    let running = load(&growing.ranch, &key, 72).await;
-    let token = &token(&growing, &key, &["--uses", "2"]).await;
-    let dir = growing.ranch.certs().unwrap().to_owned();
-    let issued = stdout(&certs(&growing.ranch, &["issue", "late", "--id", "7"]).await);
+    let (ranch, key) = launch(&secure(), TENANT).await;
+    let running = load(&ranch, &key, 72).await;
+    let token = &token(&ranch, &key, &["--uses", "2"]).await;
+    let dir = ranch.certs().unwrap().to_owned();
+    let issued = stdout(&certs(&ranch, &["issue", "late", "--id", "7"]).await);
     assert_contains(&issued, &["ranch://test/node/7", "--name late --tls-dir DIR"]);
-    let again = certs(&growing.ranch, &["issue", "later", "--id", "7"]).await;
+    let again = certs(&ranch, &["issue", "later", "--id", "7"]).await;
     assert!(refusal(&again).contains("late.crt is for node 7 already"));
 
-    let new_machine = NewMachine::new(&growing, "late");
+    let new_machine = NewMachine::new(&ranch, "late");
     new_machine.equip(&dir, "late", "late");
-    let mut late =
-        join_and_restart(&growing, &new_machine, 7, token, &["--tls-dir", "certs"]).await;
+    let mut late = join_and_restart(&ranch, &new_machine, 7, token, &["--tls-dir", "certs"]).await;
     let stored = new_machine.joined_config("late");
     assert!(stored.contains(path(&new_machine.certs())), "{stored}");
-    stdout(&certs(&growing.ranch, &["issue", "later", "--id", "12"]).await);
-    let second = NewMachine::new(&growing, "later");
+    stdout(&certs(&ranch, &["issue", "later", "--id", "12"]).await);
+    let second = NewMachine::new(&ranch, "later");
     second.equip(&dir, "later", "later");
     // Other machines can join through a node that itself joined by token.
     let mut later = second.joining_by_tls(new_machine.addr, token, "later");
     later.start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3, 7, 12], 3).await;
+    wait_until_settled(&ranch, &[1, 2, 3, 7, 12], 3).await;
     let listed = second.addr.to_string();
     let probe = async || new_machine.joined_config("late").contains(&listed).then_some(());
     let learned = until("it to store the address of the other one", LIMIT, probe).await;
     learned.unwrap_or_else(|error| panic!("{error}: {}", new_machine.joined_config("late")));
     stop(&mut late).await;
     late.start().unwrap();
-    growing.wait_until_without_problems().await;
-    judge_without_failures(&growing.ranch, running).await;
+    wait_until_without_problems(&ranch).await;
+    judge_without_failures(&ranch, running).await;
 }
 
 /// Creates a certificate for node 9 of another ranch, `other`, with the CA in `dir`.
-async fn create_certificate_of_other_ranch(
-    growing: &GrowingRanch,
-    new_machine: &NewMachine,
-    dir: &Path,
-) {
+async fn create_certificate_of_other_ranch(ranch: &Ranch, new_machine: &NewMachine, dir: &Path) {
     let config = new_machine.dir.join("other.toml");
     fs::write(&config, "[cluster]\nname = \"other\"\n").unwrap();
     let (config, dir) = (config.to_string_lossy(), dir.to_string_lossy());
     let words = ["certs", "issue", "foreign", "--id", "9", "--config", &config, "--dir", &dir];
-    stdout(&cli(&growing.ranch, "", words).await);
+    stdout(&cli(ranch, "", words).await);
 }
 
 /// R11: machines that may not join get the cause and the remedy at once, and nothing changes.
 #[tokio::test]
 async fn refused_joins_with_tls_are_explained_and_change_nothing() {
-    let (growing, key) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &growing.ranch;
-    let good: &str = &token(&growing, &key, &["--uses", "1"]).await;
+    let (ranch, key) = launch(&secure(), TENANT).await;
+    let ranch = &ranch;
+    let good: &str = &token(ranch, &key, &["--uses", "1"]).await;
     let (of_ranch, random) = good["ranch-join-".len()..].split_once('-').unwrap();
     let wrong = format!("ranch-join-{of_ranch}-{}", "0".repeat(random.len()));
     let dir = ranch.certs().unwrap().to_owned();
     let at = ranch.node_config(1).unwrap().addr;
-    let new_machine = NewMachine::new(&growing, "x");
+    let new_machine = NewMachine::new(ranch, "x");
     let own = new_machine.addr.to_string();
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    let before = cluster_state(&growing).await;
+    wait_until_settled(ranch, &[1, 2, 3], 3).await;
+    let before = cluster_state(ranch).await;
 
     let began = Instant::now();
     let plain = new_machine.joining_as(at, good, "x", &own, &[]);
@@ -123,7 +119,7 @@ async fn refused_joins_with_tls_are_explained_and_change_nothing() {
     stdout(&certs(ranch, &["init", "--ca-only", "--dir", &other]).await);
     stdout(&certs(ranch, &["issue", "x", "--id", "9", "--dir", &other]).await);
     stdout(&certs(ranch, &["issue", "x", "--id", "9"]).await);
-    create_certificate_of_other_ranch(&growing, &new_machine, &dir).await;
+    create_certificate_of_other_ranch(ranch, &new_machine, &dir).await;
     let by_tls = |token: &str| new_machine.joining_by_tls(at, token, "x");
     refused(&new_machine, by_tls(good), "does not exist: create … and copy them here").await;
     for (from, stem, words) in [
@@ -147,21 +143,21 @@ async fn refused_joins_with_tls_are_explained_and_change_nothing() {
     refused(&new_machine, by_tls(&wrong), "not one of this ranch: make a new one with").await;
 
     join_with_other_ids(&new_machine, &dir, at, good).await;
-    assert_eq!(cluster_state(&growing).await, before);
+    assert_eq!(cluster_state(ranch).await, before);
 
     // The failed attempts have not used up the token. One successful join does, and the id is
     // assigned once.
     let mut first = by_tls(good);
     first.start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3, 9], 3).await;
+    wait_until_settled(ranch, &[1, 2, 3, 9], 3).await;
     stdout(&certs(ranch, &["issue", "y", "--id", "10"]).await);
-    let second = NewMachine::new(&growing, "y");
+    let second = NewMachine::new(ranch, "y");
     second.equip(&dir, "y", "y");
     let late = second.joining_by_tls(at, good, "y");
     refused(&second, late, "as many machines as it may: make a new one").await;
     stdout(&cli(ranch, &key, ["node", "remove", "x", "--wait"]).await);
     first.wait_exit(LIMIT).await.expect("a removed node exits");
-    let more = token(&growing, &key, &[]).await;
+    let more = token(ranch, &key, &[]).await;
     second.equip(&dir, "x", "y");
     let returned = second.joining_by_tls(at, &more, "y");
     refused(&second, returned, "node 9 has left this ranch, and its certificate is not accepted")

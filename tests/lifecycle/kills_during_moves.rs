@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ranch_chaos::Layout;
-use serde_json::Value;
+use ranch_api::admin::{Moving, Shard};
+use ranch_chaos::{Cluster, Layout, Ranch};
 
-use crate::lifecycle::growing_ranch::{GrowingRanch, loads, shards};
-use crate::lifecycle::{LIMIT, judge, load};
+use crate::lifecycle::status::{wait, wait_until_settled};
+use crate::lifecycle::{LIMIT, judge, load, post, start};
+use crate::support::BINARY;
 
 /// Size of each text, to make the replicas large.
 const TEXT_BYTES: usize = 40 << 10;
@@ -18,43 +19,46 @@ const TEXTS: u32 = 100;
 const RATE_MB_S: u32 = 2;
 const SHARDS: u32 = 8;
 
+/// Finds the node with a role in the move of a shard.
+type Role = fn(&Cluster, &Shard) -> Option<u32>;
+
 /// R1, R2, R3, R10: moves finish, whichever node is killed.
 #[tokio::test]
 async fn moves_finish_although_involved_nodes_are_killed() {
     let snapshot_rate_mb_s = Some(RATE_MB_S);
-    let layout = Layout { nodes: 4, shards: SHARDS, snapshot_rate_mb_s, ..Layout::default() };
-    let mut growing = GrowingRanch::prepare(&layout);
+    let layout = Layout { spare: 1, shards: SHARDS, snapshot_rate_mb_s, ..Layout::default() };
+    let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
     // Followers purge their logs, too. As new leaders they would otherwise finish a move without a
     // snapshot, and leave too few moves for the next kills.
-    for id in 1..=layout.nodes {
-        growing.ranch.node(id).unwrap().set_env("RANCH_STORAGE_LOG_KEEP_MB", Some("1"));
+    for id in 1..=layout.machines() {
+        ranch.node(id).unwrap().set_env("RANCH_STORAGE_LOG_KEEP_MB", Some("1"));
     }
-    let key = growing.start(3).await;
-    fill(&growing).await;
-    let running = load(&growing.ranch, &key, 33).await;
+    let key = start(&mut ranch).await;
+    fill(&ranch).await;
+    let running = load(&ranch, &key, 33).await;
 
     // A node joins.
-    growing.add(4);
-    for role in [leader as fn(&Value, &Value) -> Option<u32>, planner, target] {
-        kill_during_move(&mut growing, |shard| shard["moving"]["to"] == 4, role).await;
+    ranch.join(4).unwrap();
+    for role in [leader as Role, planner, target] {
+        kill_during_move(&mut ranch, |moving| moving.to == Some(4), role).await;
     }
-    let status = growing.wait_until_settled(&[1, 2, 3, 4], 3).await;
-    assert!(loads(&status).values().all(|load| *load == 6), "{status:#}");
+    let status = wait_until_settled(&ranch, &[1, 2, 3, 4], 3).await;
+    assert!((1..=4).all(|id| status.replicas_on(id) == 6), "{status:#?}");
 
     // A node leaves.
-    assert_eq!(growing.post("nodes/node1/remove").await.status, 202);
-    for role in [source as fn(&Value, &Value) -> Option<u32>, planner, target] {
-        kill_during_move(&mut growing, |shard| shard["moving"]["from"] == 1, role).await;
+    assert_eq!(post(&ranch, "nodes/node1/remove").await.status, 202);
+    for role in [source as Role, planner, target] {
+        kill_during_move(&mut ranch, |moving| moving.from == Some(1), role).await;
     }
-    growing.wait_until_settled(&[2, 3, 4], 3).await;
-    let removed = growing.ranch.node(1).unwrap();
+    wait_until_settled(&ranch, &[2, 3, 4], 3).await;
+    let removed = ranch.node(1).unwrap();
     removed.wait_exit(LIMIT).await.expect("a removed node exits");
     running.progress(50, LIMIT).await.expect("requests succeed");
-    judge(&growing.ranch, running).await;
+    judge(&ranch, running).await;
 }
 
 /// Writes texts into every shard, with a tenant for each.
-async fn fill(growing: &GrowingRanch) {
+async fn fill(ranch: &Ranch) {
     // Equal parts would be stored only once.
     let text = || (0..TEXT_BYTES / 16).map(|_| format!("{:016x}", fastrand::u64(..)));
     let mut filled = BTreeSet::new();
@@ -63,14 +67,12 @@ async fn fill(growing: &GrowingRanch) {
             break;
         }
         let id = format!("large-{number}");
-        let key = growing.ranch.add_tenant(&id).await.unwrap();
-        let status = growing.status().await.unwrap();
-        let tenants = status["tenants"].as_array().unwrap();
-        let tenant = tenants.iter().find(|tenant| tenant["id"] == id.as_str()).unwrap();
-        if !filled.insert(tenant["shard"].as_u64().unwrap()) {
+        let key = ranch.add_tenant(&id).await.unwrap();
+        let status = ranch.cluster().await.unwrap();
+        if !filled.insert(status.shard_of(&id).unwrap().id) {
             continue;
         }
-        let mut client = growing.ranch.client(Some(&key));
+        let mut client = ranch.client(Some(&key));
         for scroll in 1..=TEXTS {
             let at = format!("1.1.1/1.1.1/1.1.{scroll}");
             let answer =
@@ -81,44 +83,36 @@ async fn fill(growing: &GrowingRanch) {
 }
 
 /// Kills the node with the given role in a move while the replica is sent, and restarts it.
-async fn kill_during_move(
-    growing: &mut GrowingRanch,
-    is_selected: impl Fn(&Value) -> bool,
-    role: fn(&Value, &Value) -> Option<u32>,
-) {
-    let node_with_role = |status: &Value| {
-        let mut moving_shards = shards(status).iter().filter(|shard| {
-            let moving = &shard["moving"];
-            let (sent, total) = (moving["sent_bytes"].as_u64(), moving["total_bytes"].as_u64());
-            is_selected(shard) && sent > Some(0) && sent < total
-        });
-        moving_shards.find_map(|shard| role(status, shard))
+async fn kill_during_move(ranch: &mut Ranch, is_selected: impl Fn(&Moving) -> bool, role: Role) {
+    let is_being_sent = |moving: &Moving| {
+        is_selected(moving) && (1..moving.total_bytes).contains(&moving.sent_bytes)
+    };
+    let node_with_role = |status: &Cluster| {
+        let mut sent =
+            status.shards.iter().filter(|it| it.moving.as_ref().is_some_and(is_being_sent));
+        sent.find_map(|shard| role(status, shard))
     };
     let status =
-        growing.wait("a replica to be sent", |status| node_with_role(status).is_some()).await;
+        wait(ranch, "a replica to be sent", |status| node_with_role(status).is_some()).await;
     let id = node_with_role(&status).unwrap();
-    let node = growing.ranch.node(id).unwrap();
+    let node = ranch.node(id).unwrap();
     node.kill().unwrap();
     node.start().unwrap();
 }
 
-fn planner(status: &Value, _: &Value) -> Option<u32> {
-    number(&status["meta"]["leader"])
+fn planner(status: &Cluster, _: &Shard) -> Option<u32> {
+    status.meta.as_ref()?.leader
 }
 
 /// The node that sends the replica.
-fn leader(_: &Value, shard: &Value) -> Option<u32> {
-    number(&shard["leader"])
+fn leader(_: &Cluster, shard: &Shard) -> Option<u32> {
+    shard.leader
 }
 
-fn target(_: &Value, shard: &Value) -> Option<u32> {
-    number(&shard["moving"]["to"])
+fn target(_: &Cluster, shard: &Shard) -> Option<u32> {
+    shard.moving.as_ref()?.to
 }
 
-fn source(_: &Value, shard: &Value) -> Option<u32> {
-    number(&shard["moving"]["from"])
-}
-
-fn number(value: &Value) -> Option<u32> {
-    value.as_u64().map(|number| number as u32)
+fn source(_: &Cluster, shard: &Shard) -> Option<u32> {
+    shard.moving.as_ref()?.from
 }

@@ -6,7 +6,6 @@ mod credentials;
 mod data_of_another_ranch;
 mod drain;
 mod grow;
-mod growing_ranch;
 mod healing;
 mod https;
 mod join;
@@ -20,6 +19,7 @@ mod refusals;
 mod refused_certificates;
 pub(crate) mod released;
 mod router_restarts;
+mod status;
 mod tenant_moves;
 mod tls;
 mod upgrade;
@@ -27,8 +27,10 @@ pub(crate) mod versions;
 mod wrong_addresses;
 mod zones;
 
+use http::Method;
+use ranch_chaos::ranch::ADMIN_KEY;
 use ranch_chaos::workload::RunningWorkload;
-use ranch_chaos::{Ranch, Workload};
+use ranch_chaos::{Layout, Ranch, Response, Workload};
 
 use crate::support::{self, LIMIT, judge};
 
@@ -37,6 +39,26 @@ const TENANT: &str = "will";
 
 /// Number of tenants that send requests while machines join and leave.
 const TENANTS: u32 = 100;
+
+/// One node, and two machines that may join it.
+fn one_node() -> Layout {
+    Layout { nodes: 1, spare: 2, ..Layout::default() }
+}
+
+/// Starts a prepared ranch, adds a tenant, and returns its key.
+async fn start(ranch: &mut Ranch) -> String {
+    support::start_and_wait(ranch).await;
+    support::wait_until_formed(ranch, ranch.node_ids().len() as u32).await;
+    ranch.add_tenant(TENANT).await.expect("a tenant can be added")
+}
+
+/// Sends a POST request to the cluster's admin API.
+async fn post(ranch: &Ranch, path: &str) -> Response {
+    let mut admin = ranch.client(Some(ADMIN_KEY)).with_limit(LIMIT);
+    let path = format!("/api/v2/admin/cluster/{path}");
+    let json = [("accept", "application/json")];
+    admin.send(Method::POST, &path, &json, "").await.expect("an answer")
+}
 
 /// Starts load of a hundred tenants with one client each, and waits until requests succeed. The
 /// rate is limited, because unlimited clients would use the whole machine.

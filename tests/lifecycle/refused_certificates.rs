@@ -13,12 +13,12 @@ use ranch_net::tls::{CertFiles, Identity, Material, Security};
 use ranch_proto::schema::{Request, Vote, VoteRequest, request};
 use ranch_proto::{NodeId, ReplicaId, ShardError};
 
-use crate::lifecycle::LIMIT;
-use crate::lifecycle::growing_ranch::GrowingRanch;
 use crate::lifecycle::refusals::cluster_state;
+use crate::lifecycle::status::{wait_until_settled, wait_until_without_problems};
 use crate::lifecycle::tls::{certs, secure};
+use crate::lifecycle::{LIMIT, TENANT};
 use crate::support::{
-    as_admin, binary, cli, run_until_logged, stdout, text, wait_for_log, wait_until,
+    as_admin, binary, cli, launch, run_until_logged, stdout, text, wait_for_log, wait_until,
 };
 
 /// Credentials of the process `stem`, from the certificates in `dir`.
@@ -61,8 +61,8 @@ pub async fn wait_for_link(links: &Links, lane: Lane) -> Arc<ranch_net::link::Li
 /// other one.
 #[tokio::test]
 async fn certificates_are_valid_only_for_their_process() {
-    let (mut growing, _key) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &mut growing.ranch;
+    let (mut ranch, _key) = launch(&secure(), TENANT).await;
+    let ranch = &mut ranch;
     let dir = ranch.certs().unwrap().to_owned();
     let addr = |id: u32| ranch.node_config(id).unwrap().addr;
     let (one, two) = (addr(1), addr(2));
@@ -106,7 +106,7 @@ async fn certificates_are_valid_only_for_their_process() {
     let plain = links(2, Security::Plain, one);
     assert!(plain.node_status(NodeId(1), soon()).await.is_err());
     wait_for_log(ranch, &[1], "it does not use TLS, but this process does").await;
-    assert!(growing.status().await.unwrap()["problems"].as_array().unwrap().is_empty());
+    assert!(ranch.cluster().await.unwrap().problems.is_empty());
 }
 
 /// Runs node 3 with the certificates in `dir` until it logs `what`.
@@ -132,10 +132,10 @@ fn copy_of(dir: &Path, name: &str) -> PathBuf {
 /// certificates, a node does not start.
 #[tokio::test]
 async fn machines_with_invalid_certificates_are_refused() {
-    let (mut growing, key) = GrowingRanch::launch(&secure(), 3).await;
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    let before = cluster_state(&growing).await;
-    let ranch = &mut growing.ranch;
+    let (mut ranch, key) = launch(&secure(), TENANT).await;
+    wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+    let before = cluster_state(&ranch).await;
+    let ranch = &mut ranch;
     let dir = ranch.certs().unwrap().to_owned();
     ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
 
@@ -166,11 +166,11 @@ async fn machines_with_invalid_certificates_are_refused() {
     start_third_node(ranch, &bare, "node3.key does not exist: create the certificates").await;
 
     // The refused connections have had no effect.
-    assert_eq!(cluster_state(&growing).await, before);
-    growing.ranch.node(3).unwrap().start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    assert_eq!(cluster_state(&growing).await, before);
-    growing.wait_until_without_problems().await;
+    assert_eq!(cluster_state(ranch).await, before);
+    ranch.node(3).unwrap().start().unwrap();
+    wait_until_settled(ranch, &[1, 2, 3], 3).await;
+    assert_eq!(cluster_state(ranch).await, before);
+    wait_until_without_problems(ranch).await;
 }
 
 /// Creates a certificate of the ranch's CA that expired three days ago.
@@ -202,8 +202,8 @@ fn issue(dir: &Path, stem: &str, identity: &str, left: time::Duration) {
 /// Links that are already open keep working, so each process reports its own certificate.
 #[tokio::test]
 async fn the_status_names_certificates_that_expire_while_the_ranch_runs() {
-    let (growing, _key) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &growing.ranch;
+    let (ranch, _key) = launch(&secure(), TENANT).await;
+    let ranch = &ranch;
     for (stem, role) in [("node1", "node/1"), ("node2", "node/2"), ("router", "router")] {
         let identity = format!("ranch://test/{role}");
         issue(ranch.certs().unwrap(), stem, &identity, time::Duration::seconds(10));
@@ -220,13 +220,13 @@ async fn the_status_names_certificates_that_expire_while_the_ranch_runs() {
         assert!(!status.contains(wrong), "{status}");
     }
     stdout(&certs(ranch, &["rotate"]).await);
-    growing.wait_until_without_problems().await;
+    wait_until_without_problems(ranch).await;
 }
 
 #[tokio::test]
 async fn a_router_with_an_expired_certificate_starts_and_serves_once_that_is_renewed() {
-    let (mut growing, _key) = GrowingRanch::launch(&secure(), 3).await;
-    let ranch = &mut growing.ranch;
+    let (mut ranch, _key) = launch(&secure(), TENANT).await;
+    let ranch = &mut ranch;
     ranch.router().stop(LIMIT).await.unwrap();
     expire(ranch.certs().unwrap(), "router", "ranch://test/router");
     ranch.router().start().unwrap();
@@ -236,7 +236,7 @@ async fn a_router_with_an_expired_certificate_starts_and_serves_once_that_is_ren
     let status = text(&[status.stdout, status.stderr].concat());
     assert!(status.contains("expired") && status.contains("ranch certs rotate"), "{status}");
     stdout(&certs(ranch, &["rotate", "router"]).await);
-    growing.wait_until_without_problems().await;
+    wait_until_without_problems(ranch).await;
 }
 
 /// A removed machine exits with an explanation, and its certificate is refused, with its data or
@@ -244,29 +244,29 @@ async fn a_router_with_an_expired_certificate_starts_and_serves_once_that_is_ren
 #[tokio::test]
 async fn a_removed_machine_is_refused_by_its_certificate() {
     let layout = Layout { nodes: 4, ..secure() };
-    let (mut growing, key) = GrowingRanch::launch(&layout, 4).await;
-    let removed = cli(&growing.ranch, &key, ["node", "remove", "node4", "--wait"]).await;
+    let (mut ranch, key) = launch(&layout, TENANT).await;
+    let removed = cli(&ranch, &key, ["node", "remove", "node4", "--wait"]).await;
     assert!(stdout(&removed).contains("has left the ranch"));
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    let node4 = growing.ranch.node(4).unwrap();
+    wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+    let node4 = ranch.node(4).unwrap();
     node4.wait_exit(LIMIT).await.expect("a removed node exits");
-    let place = growing.ranch.node_config(4).unwrap().clone();
+    let place = ranch.node_config(4).unwrap().clone();
     for keep_data in [true, false] {
         if !keep_data {
             fs::remove_dir_all(&place.data_dir).unwrap();
         }
-        let exits = growing.ranch.node(4).unwrap().log().matches("has left this ranch").count();
-        growing.ranch.node(4).unwrap().start().unwrap();
-        let node4 = growing.ranch.node(4).unwrap();
+        let exits = ranch.node(4).unwrap().log().matches("has left this ranch").count();
+        ranch.node(4).unwrap().start().unwrap();
+        let node4 = ranch.node(4).unwrap();
         node4.wait_exit(LIMIT).await.expect("it exits");
         assert!(node4.log().matches("has left this ranch").count() > exits, "{}", node4.log());
     }
-    let dir = growing.ranch.certs().unwrap().to_owned();
-    let addr = growing.ranch.node_config(1).unwrap().addr;
+    let dir = ranch.certs().unwrap().to_owned();
+    let addr = ranch.node_config(1).unwrap().addr;
     let removed_node = links(4, security_of(&dir, "node4", &node(4)), addr);
     let error = removed_node.node_status(NodeId(1), soon()).await.unwrap_err().to_string();
     assert!(error.contains("node 4 has left this ranch"), "{error}");
     let _keeps_trying = removed_node.get(NodeId(1), Lane::Data);
-    wait_for_log(&mut growing.ranch, &[1], "its certificate is not accepted any more").await;
+    wait_for_log(&mut ranch, &[1], "its certificate is not accepted any more").await;
     assert!(!removed_node.get(NodeId(1), Lane::Data).unwrap().is_connected());
 }

@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::lifecycle::LIMIT;
-use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::status::wait_until_settled;
 use crate::lifecycle::versions::VERSIONS;
 use crate::support::embedding_model::{Fault, Model};
 use crate::support::{BINARY, cli, path, start_and_wait, stdout};
@@ -412,39 +412,39 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
     model.state().fault = Fault::SilenceForPassages;
     for (release, contents) in releases() {
         println!("{}", release.display());
-        let mut growing = GrowingRanch::prepare(&layout());
-        vault::configure(&mut growing.ranch, model.addr);
-        unpack(&release, NODES, growing.ranch.dir());
-        start_and_wait(&mut growing.ranch).await;
-        assert_remembered(&growing.ranch, &contents).await;
-        assert_unchanged(&growing.ranch, &contents).await;
-        growing.ranch.raise_version().await.unwrap();
-        assert_remembered(&growing.ranch, &contents).await;
-        assert_unchanged(&growing.ranch, &contents).await;
-        growing.wait_until_settled(&[1, 2, 3], 3).await;
-        let alike = stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
+        let mut ranch = Ranch::prepare(BINARY, &layout()).unwrap();
+        vault::configure(&mut ranch, model.addr);
+        unpack(&release, NODES, ranch.dir());
+        start_and_wait(&mut ranch).await;
+        assert_remembered(&ranch, &contents).await;
+        assert_unchanged(&ranch, &contents).await;
+        ranch.raise_version().await.unwrap();
+        assert_remembered(&ranch, &contents).await;
+        assert_unchanged(&ranch, &contents).await;
+        wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+        let alike = stdout(&cli(&ranch, "", ["verify-state"]).await);
         assert_eq!(alike.matches("3/3").count(), 5, "four shards and the meta group: {alike}");
-        assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");
+        assert_eq!(ranch.restarted_empty(""), 0, "a node has discarded its data");
         if let Some(vault) = &contents.vault {
-            vault.assert_vectors(&growing.ranch).await;
-            unpack(&release, FOLDER, growing.ranch.dir());
+            vault.assert_vectors(&ranch).await;
+            unpack(&release, FOLDER, ranch.dir());
             if release.join(contexts::FILE).exists() {
-                contexts::assert_usable(&release, &growing.ranch).await;
+                contexts::assert_usable(&release, &ranch).await;
             }
-            vault.assert_sync_continues(&growing.ranch).await;
-            vault.assert_private_file_stays_out(&growing.ranch).await;
+            vault.assert_sync_continues(&ranch).await;
+            vault.assert_private_file_stays_out(&ranch).await;
         }
         if let Some(authors) = &contents.authors {
-            authors.assert_undo_continues(&growing.ranch).await;
+            authors.assert_undo_continues(&ranch).await;
         }
         if let Some(keys) = &contents.child_keys {
-            keys.assert_revocable(&growing.ranch).await;
+            keys.assert_revocable(&ranch).await;
         }
         if let Some(data) = &contents.version_9 {
-            data.assert_continues(&growing.ranch).await;
-            data.assert_keys_end(&growing.ranch).await;
+            data.assert_continues(&ranch).await;
+            data.assert_keys_end(&ranch).await;
         }
-        drop(growing);
+        drop(ranch);
 
         let other = Ranch::launch(BINARY, &layout()).await.unwrap();
         unpack(&release, BACKUP, other.dir());
@@ -485,9 +485,7 @@ fn install(process: &mut Process, release: Option<&Release>) {
 
 /// Whether another node may be stopped. Under load, some replica is always a few entries behind.
 fn has_caught_up(cluster: &Cluster) -> bool {
-    cluster.problems.is_empty()
-        && cluster.nodes.iter().all(|node| node.state == "up")
-        && cluster.shards.iter().all(|shard| shard.lag.is_some_and(|lag| lag < 64))
+    cluster.problems.is_empty() && crate::lifecycle::status::has_caught_up(cluster)
 }
 
 /// Restarts one node after the other with a release, or with this binary.

@@ -7,12 +7,12 @@ use ranch_chaos::{Client, Cluster, Layout, Ranch, Workload};
 use ranch_placement::ShardRing;
 use ranch_proto::GroupId;
 
-use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::status::{wait, wait_until_settled};
 use crate::lifecycle::versions::{OLD, VERSIONS};
-use crate::lifecycle::{LIMIT, TENANT, load, load_of_a_hundred};
+use crate::lifecycle::{LIMIT, TENANT, load, load_of_a_hundred, start};
 use crate::support::{
-    LOAD_RATE_PER_S, cli, judge_without_failures, parse_json, ranch_with, refusal, start_workload,
-    stdout,
+    BINARY, LOAD_RATE_PER_S, cli, judge_without_failures, launch, parse_json, ranch_with, refusal,
+    start_workload, stdout,
 };
 
 const AT: &str = "1.1.1/1.1.1/1.1.1";
@@ -112,13 +112,13 @@ async fn choosing_the_number_of_shards_turns_auto_shards_off() {
 /// R1, R2, R3, R7.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_replicas_goes_up_and_down() {
-    let (growing, key) = GrowingRanch::launch(&Layout { nodes: 5, ..Layout::default() }, 5).await;
-    let running = load(&growing.ranch, &key, 42).await;
+    let (ranch, key) = launch(&Layout { nodes: 5, ..Layout::default() }, TENANT).await;
+    let running = load(&ranch, &key, 42).await;
     for count in [5, 3] {
-        run(&growing.ranch, &format!("cluster set --replicas {count} --yes --wait")).await;
-        growing.wait_until_settled(&[1, 2, 3, 4, 5], count).await;
+        run(&ranch, &format!("cluster set --replicas {count} --yes --wait")).await;
+        wait_until_settled(&ranch, &[1, 2, 3, 4, 5], count).await;
     }
-    judge_without_failures(&growing.ranch, running).await;
+    judge_without_failures(&ranch, running).await;
 }
 
 #[tokio::test]
@@ -182,25 +182,23 @@ async fn a_slow_move_can_be_cancelled_backed_up_and_purged() {
 /// R1, R2, R3, R7.
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_continue_through_a_rolling_upgrade() {
-    let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(3).unwrap().set_env(VERSIONS, Some(OLD));
-    let key = growing.start(3).await;
-    let running = load(&growing.ranch, &key, 43).await;
+    let mut ranch = Ranch::prepare(BINARY, &Layout::default()).unwrap();
+    ranch.node(3).unwrap().set_env(VERSIONS, Some(OLD));
+    let key = start(&mut ranch).await;
+    let running = load(&ranch, &key, 43).await;
     for id in [3, 1, 2] {
-        let node = growing.ranch.node(id).unwrap();
+        let node = ranch.node(id).unwrap();
         node.stop(LIMIT).await.unwrap();
         node.set_env(VERSIONS, None);
         node.start().unwrap();
-        growing.ranch.raise_version().await.unwrap();
-        growing
-            .wait("the upgrade", |status| {
-                status["nodes"][id as usize - 1]["state"] == "up"
-                    && status["tenant_moves"].as_array().is_some_and(Vec::is_empty)
-            })
-            .await;
-        let to = shard_of(&growing.ranch, TENANT).await % 4 + 1;
-        run(&growing.ranch, &format!("tenant move will --shard {to}")).await;
+        ranch.raise_version().await.unwrap();
+        wait(&ranch, "the upgrade", |status| {
+            status.nodes[id as usize - 1].state == "up" && status.tenant_moves.is_empty()
+        })
+        .await;
+        let to = shard_of(&ranch, TENANT).await % 4 + 1;
+        run(&ranch, &format!("tenant move will --shard {to}")).await;
     }
-    growing.ranch.wait_cluster("the last move", LIMIT, Cluster::is_grown).await.unwrap();
-    judge_without_failures(&growing.ranch, running).await;
+    ranch.wait_cluster("the last move", LIMIT, Cluster::is_grown).await.unwrap();
+    judge_without_failures(&ranch, running).await;
 }

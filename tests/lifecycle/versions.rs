@@ -6,16 +6,17 @@ use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fastrand::Rng;
-use ranch_chaos::Layout;
 use ranch_chaos::wait::until;
 use ranch_chaos::workload::RunningWorkload;
+use ranch_chaos::{Layout, Ranch};
 use ranch_proto::versions::{FORMATS, PROTOCOLS};
-use serde_json::Value;
 
-use crate::lifecycle::growing_ranch::{GrowingRanch, has_caught_up, shards};
 use crate::lifecycle::join::last_error;
-use crate::lifecycle::{LIMIT, TENANT, load};
-use crate::support::{cli, judge_without_failures, metric_values, stdout, wait_until};
+use crate::lifecycle::status::{has_caught_up, wait, wait_until_settled};
+use crate::lifecycle::{LIMIT, TENANT, load, one_node, start};
+use crate::support::{
+    BINARY, cli, judge_without_failures, metric_values, ranch_with, stdout, wait_until,
+};
 
 /// Formats and protocols of the previous release.
 pub const OLD: &str = "8-9/4-4";
@@ -36,7 +37,7 @@ enum Fault {
 
 /// A cluster with old and new binaries, and their expected effects.
 struct MixedVersions {
-    growing: GrowingRanch,
+    ranch: Ranch,
     running: RunningWorkload,
     old: [bool; NODES as usize],
     rng: Rng,
@@ -45,20 +46,20 @@ struct MixedVersions {
 impl MixedVersions {
     /// Starts a ranch of old binaries under load.
     async fn launch(seed: u64) -> Self {
-        let mut growing = GrowingRanch::prepare(&Layout::default());
+        let mut ranch = Ranch::prepare(BINARY, &Layout::default()).unwrap();
         for id in 1..=NODES {
-            growing.ranch.node(id).unwrap().set_env(VERSIONS, Some(OLD));
+            ranch.node(id).unwrap().set_env(VERSIONS, Some(OLD));
         }
-        let key = growing.start(NODES).await;
-        let running = load(&growing.ranch, &key, seed).await;
+        let key = start(&mut ranch).await;
+        let running = load(&ranch, &key, seed).await;
         let old = [true; NODES as usize];
-        Self { growing, running, old, rng: Rng::with_seed(seed) }
+        Self { ranch, running, old, rng: Rng::with_seed(seed) }
     }
 
     /// Restarts a node with the old or the new binary, optionally with a fault before it has caught
     /// up, and waits until the ranch is healthy.
     async fn restart(&mut self, id: u32, old: bool, fault: Option<Fault>) {
-        let node = self.growing.ranch.node(id).unwrap();
+        let node = self.ranch.node(id).unwrap();
         let stopped = node.stop(LIMIT).await.unwrap();
         assert!(stopped.success(), "{stopped}");
         node.set_env(VERSIONS, old.then_some(OLD));
@@ -72,15 +73,13 @@ impl MixedVersions {
 
     async fn wait_until_healthy(&self, id: u32) {
         let newest = if self.old[id as usize - 1] { OLD_FORMAT } else { FORMATS.max };
-        let status = self
-            .growing
-            .wait(&format!("node {id} to be healthy with format {newest}"), |status| {
-                has_caught_up(status)
-                    && status["nodes"][id as usize - 1]["formats"]["max"] == newest
+        let status =
+            wait(&self.ranch, &format!("node {id} to be healthy with format {newest}"), |status| {
+                has_caught_up(status) && status.nodes[id as usize - 1].formats.max == newest
             })
             .await;
         if self.old.iter().any(|old| *old) {
-            assert_eq!(status["cluster_version"], OLD_FORMAT, "{status:#}");
+            assert_eq!(status.cluster_version, OLD_FORMAT, "{status:#?}");
         }
         self.running.progress(20, LIMIT).await.expect("requests succeed");
     }
@@ -89,7 +88,7 @@ impl MixedVersions {
     async fn inject(&mut self, fault: Fault) {
         tokio::time::sleep(Duration::from_millis(self.rng.u64(0..1_000))).await;
         let id = self.rng.u32(1..=NODES);
-        let node = self.growing.ranch.node(id).unwrap();
+        let node = self.ranch.node(id).unwrap();
         match fault {
             Fault::Kill => {
                 node.kill().unwrap();
@@ -135,13 +134,13 @@ async fn versions_are_mixed_and_reverted_without_a_failed_request() {
             mixed.restart(id, false, None).await;
         }
     }
-    mixed.growing.ranch.raise_version().await.unwrap();
+    mixed.ranch.raise_version().await.unwrap();
     mixed.running.progress(50, LIMIT).await.expect("requests succeed");
-    let MixedVersions { mut growing, running, .. } = mixed;
+    let MixedVersions { mut ranch, running, .. } = mixed;
     assert_eq!(running.failed(), 0, "no request failed");
 
     // A downgrade is impossible from now on.
-    let node = growing.ranch.node(last).unwrap();
+    let node = ranch.node(last).unwrap();
     node.stop(LIMIT).await.unwrap();
     node.set_env(VERSIONS, Some(OLD));
     node.start().unwrap();
@@ -153,8 +152,8 @@ async fn versions_are_mixed_and_reverted_without_a_failed_request() {
     assert!(message.contains("run the version of the other nodes"), "{message}");
     node.set_env(VERSIONS, None);
     node.start().unwrap();
-    growing.wait_until_settled(&[1, 2, 3], 3).await;
-    judge_without_failures(&growing.ranch, running).await;
+    wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+    judge_without_failures(&ranch, running).await;
 }
 
 /// The seed of the environment, or the default.
@@ -184,12 +183,12 @@ async fn the_file_of_an_upgrade_holds_the_version() {
 /// No command takes part, as with Helm or a package.
 #[tokio::test]
 async fn an_upgrade_holds_the_version_for_a_day() {
-    let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
-    growing.start(1).await;
-    let file = growing.ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
+    let mut ranch = Ranch::prepare(BINARY, &one_node()).unwrap();
+    ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
+    start(&mut ranch).await;
+    let file = ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
     let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
-    let node = growing.ranch.node(1).unwrap();
+    let node = ranch.node(1).unwrap();
     node.stop(LIMIT).await.unwrap();
     // The day of an earlier upgrade, which was rolled back, does not count.
     fs::write(&file, "1").unwrap();
@@ -205,78 +204,77 @@ async fn an_upgrade_holds_the_version_for_a_day() {
     let end_ms = now_ms() + 15_000;
     fs::write(&file, end_ms.to_string()).unwrap();
     node.start().unwrap();
-    growing.wait("the newest version", |now| now["cluster_version"] == FORMATS.max).await;
+    wait(&ranch, "the newest version", |now| now.cluster_version == FORMATS.max).await;
     assert!(now_ms() > end_ms, "the version has risen too early");
 }
 
-async fn assert_held(hold: fn(&mut ranch_chaos::Ranch)) {
-    let mut growing = GrowingRanch::prepare(&Layout::default());
-    growing.ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
-    let key = growing.start(1).await;
-    let node = growing.ranch.node(1).unwrap();
+async fn assert_held(hold: fn(&mut Ranch)) {
+    let mut ranch = Ranch::prepare(BINARY, &one_node()).unwrap();
+    ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
+    let key = start(&mut ranch).await;
+    let node = ranch.node(1).unwrap();
     node.stop(LIMIT).await.unwrap();
     node.set_env(VERSIONS, None);
-    hold(&mut growing.ranch);
-    growing.ranch.node(1).unwrap().start().unwrap();
-    growing.wait("the upgrade", |status| status["next_version"] == FORMATS.max).await;
+    hold(&mut ranch);
+    ranch.node(1).unwrap().start().unwrap();
+    wait(&ranch, "the upgrade", |status| status.next_version == Some(FORMATS.max)).await;
     // The day has passed, so only `hold` keeps the version.
-    let file = growing.ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
-    let node = growing.ranch.node(1).unwrap();
+    let file = ranch.dir().join("node1").join(ranch_node::GRACE_FILE);
+    let node = ranch.node(1).unwrap();
     node.stop(LIMIT).await.unwrap();
     fs::write(file, "1").unwrap();
     node.start().unwrap();
-    let status = growing
-        .wait("the new binary to serve", |status| {
-            status["next_version"] == FORMATS.max
-                && shards(status).iter().all(|s| !s["leader"].is_null())
-        })
-        .await;
-    assert!(status["notes"].to_string().contains("--finish"), "{status:#}");
+    let status = wait(&ranch, "the new binary to serve", |status| {
+        status.next_version == Some(FORMATS.max)
+            && status.shards.iter().all(|shard| shard.leader.is_some())
+    })
+    .await;
+    assert!(status.notes.concat().contains("--finish"), "{status:#?}");
     // Longer than raising the version takes if nothing delays it.
-    let uptime_s = async || metric_values(&growing.ranch, "ranch_uptime_seconds{").await[0];
+    let uptime_s = async || metric_values(&ranch, "ranch_uptime_seconds{").await[0];
     wait_until("8 s to pass", async || uptime_s().await > 8.0).await;
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
+    assert_eq!(ranch.cluster().await.unwrap().cluster_version, OLD_FORMAT);
 
-    let finished = stdout(&cli(&growing.ranch, &key, ["upgrade", "--finish"]).await);
+    let finished = stdout(&cli(&ranch, &key, ["upgrade", "--finish"]).await);
     let newest = FORMATS.max;
     assert_eq!(finished, format!("raised the cluster version from {OLD_FORMAT} to {newest}\n"));
-    let again = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
+    let again = cli(&ranch, &key, ["upgrade", "--finish"]).await;
     assert!(stdout(&again).contains(&format!("already at cluster version {newest}")));
-    growing.wait("the newest version", |now| now["cluster_version"] == newest).await;
+    wait(&ranch, "the newest version", |now| now.cluster_version == newest).await;
 }
 
 /// While a machine is down or runs an older version, an upgrade is not finished, and the reason is
 /// reported.
 #[tokio::test]
 async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
-    let mut growing = GrowingRanch::prepare(&Layout::default());
+    let mut ranch = Ranch::prepare(BINARY, &Layout::default()).unwrap();
     for id in 1..=NODES {
-        let node = growing.ranch.node(id).unwrap();
+        let node = ranch.node(id).unwrap();
         node.set_env("RANCH_CLUSTER_HOLD_VERSION", Some("true"));
         node.set_env(VERSIONS, (id == 3).then_some(OLD));
     }
-    let key = growing.start(NODES).await;
+    let key = start(&mut ranch).await;
     let note = format!("until node3 supports {}", FORMATS.max);
-    let before = growing.wait(&note, |status| status["notes"].to_string().contains(&note)).await;
-    let versions = (&before["cluster_version"], &before["next_version"]);
-    assert_eq!(versions, (&OLD_FORMAT.into(), &Value::Null));
-    growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
-    growing.ranch.node(3).unwrap().set_env(VERSIONS, None);
-    growing.ranch.node(3).unwrap().start().unwrap();
-    growing.wait("all nodes to support it", |status| status["next_version"] == FORMATS.max).await;
-    growing.ranch.node(2).unwrap().kill().unwrap();
-    growing.wait("node 2 to be down", |status| status["nodes"][1]["state"] == "down").await;
+    let before = wait(&ranch, &note, |status| status.notes.concat().contains(&note)).await;
+    assert_eq!((before.cluster_version, before.next_version), (OLD_FORMAT, None));
+    ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
+    ranch.node(3).unwrap().set_env(VERSIONS, None);
+    ranch.node(3).unwrap().start().unwrap();
+    wait(&ranch, "all nodes to support it", |status| status.next_version == Some(FORMATS.max))
+        .await;
+    ranch.node(2).unwrap().kill().unwrap();
+    wait(&ranch, "node 2 to be down", |status| status.nodes[1].state == "down").await;
     let message = async || {
-        let refused = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
+        let refused = cli(&ranch, &key, ["upgrade", "--finish"]).await;
         let message = String::from_utf8_lossy(&refused.stderr).into_owned();
         message.contains("node 2 (node2) does not answer").then_some(message)
     };
     let message = until("the refusal", LIMIT, message).await.unwrap();
     assert!(message.contains("start it, or remove it"), "{message}");
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], OLD_FORMAT);
-    growing.ranch.node(2).unwrap().start().unwrap();
+    assert_eq!(ranch.cluster().await.unwrap().cluster_version, OLD_FORMAT);
+    ranch.node(2).unwrap().start().unwrap();
     let finished = async || {
-        let finished = cli(&growing.ranch, &key, ["upgrade", "--finish"]).await;
+        let finished = cli(&ranch, &key, ["upgrade", "--finish"]).await;
         finished.status.success().then_some(())
     };
     until("the upgrade to be finished", LIMIT, finished).await.unwrap();
@@ -285,10 +283,10 @@ async fn an_upgrade_is_not_finished_while_a_machine_cannot_follow() {
 /// A binary without a common protocol exits with an explanation, with and without data.
 #[tokio::test]
 async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
-    let (mut growing, key) = GrowingRanch::launch(&Layout::default(), NODES).await;
+    let (mut ranch, key) = ranch_with(TENANT).await;
     for with_data in [true, false] {
-        let data = growing.ranch.node_config(3).unwrap().data_dir.clone();
-        let node = growing.ranch.node(3).unwrap();
+        let data = ranch.node_config(3).unwrap().data_dir.clone();
+        let node = ranch.node(3).unwrap();
         node.stop(LIMIT).await.unwrap();
         if !with_data {
             fs::rename(&data, data.with_extension("aside")).unwrap();
@@ -304,11 +302,11 @@ async fn a_node_without_a_common_protocol_exits_with_an_explanation() {
             fs::remove_dir_all(&data).unwrap();
             fs::rename(data.with_extension("aside"), &data).unwrap();
         }
-        let node = growing.ranch.node(3).unwrap();
+        let node = ranch.node(3).unwrap();
         node.set_env(VERSIONS, None);
         node.start().unwrap();
-        growing.wait_until_settled(&[1, 2, 3], 3).await;
+        wait_until_settled(&ranch, &[1, 2, 3], 3).await;
     }
-    let mut client = growing.ranch.client(Some(&key)).with_limit(Duration::from_secs(10));
+    let mut client = ranch.client(Some(&key)).with_limit(Duration::from_secs(10));
     assert_eq!(client.write("p", "1.1.1/1.1.1/1.1.1", TENANT).await.unwrap().status, 200);
 }

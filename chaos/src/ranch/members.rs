@@ -49,10 +49,15 @@ impl Ranch {
         self.nodes.keys().copied().find(unused)
     }
 
+    /// Lists a spare machine in `ranch.toml`.
+    pub fn list_node(&mut self, id: u32) -> Result<(), HarnessError> {
+        self.members.listed.insert(id);
+        self.write_config()
+    }
+
     /// Lists a spare machine in `ranch.toml` and starts its node, which then joins.
     pub fn join(&mut self, id: u32) -> Result<(), HarnessError> {
-        self.members.listed.insert(id);
-        self.write_config()?;
+        self.list_node(id)?;
         self.node(id)?.start()
     }
 

@@ -2,19 +2,19 @@
 
 use http::Method;
 use ranch_chaos::wait::until;
-use ranch_chaos::{Layout, Ranch};
+use ranch_chaos::{Cluster, Layout, Ranch};
 use ranch_proto::versions::SERVED_MIN;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::snapshot::PURGED;
 use super::{
     Contents, NODES, Release, assert_unchanged, install, layout, previous_binary, release_named,
     roll, unpack,
 };
-use crate::lifecycle::growing_ranch::GrowingRanch;
+use crate::lifecycle::status::wait;
 use crate::lifecycle::{LIMIT, judge};
 use crate::support;
-use crate::support::{assert_contains, cli, stdout, wait_until};
+use crate::support::{BINARY, assert_contains, cli, stdout, wait_until};
 
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
@@ -22,11 +22,11 @@ const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 const TOO_OLD: Release = Release::Imitated("7-8/4-4");
 
 /// The stopped nodes of a release, with `hold_version`.
-fn prepare(release: &str) -> (GrowingRanch, Contents) {
+fn prepare(release: &str) -> (Ranch, Contents) {
     let (data, contents) = release_named(release);
-    let growing = GrowingRanch::prepare(&Layout { hold_version: true, ..layout() });
-    unpack(&data, NODES, growing.ranch.dir());
-    (growing, contents)
+    let ranch = Ranch::prepare(BINARY, &Layout { hold_version: true, ..layout() }).unwrap();
+    unpack(&data, NODES, ranch.dir());
+    (ranch, contents)
 }
 
 fn start(ranch: &mut Ranch, id: u32, release: Option<&Release>) {
@@ -36,104 +36,104 @@ fn start(ranch: &mut Ranch, id: u32, release: Option<&Release>) {
 }
 
 /// Asserts that the status, the log of node 1 and a refusal say that the cluster waits for node 3.
-async fn assert_waits_for_node_3(growing: &mut GrowingRanch, contents: &Contents) {
-    let names_it = |now: &Value| now["problems"].to_string().contains("it waits for node3\"");
-    growing.wait("a finding about node 3", names_it).await;
-    let mut client = growing.ranch.client(Some(&contents.tenants[0].key));
+async fn assert_waits_for_node_3(ranch: &mut Ranch, contents: &Contents) {
+    let names_it = |now: &Cluster| now.problems.iter().any(|it| it.ends_with("it waits for node3"));
+    wait(ranch, "a finding about node 3", names_it).await;
+    let mut client = ranch.client(Some(&contents.tenants[0].key));
     let refused = client.get("/api/v2/read/notes/todo?p=notes").await.unwrap();
     assert!(refused.status == 503 && refused.text().contains("upgraded"), "{}", refused.text());
-    assert!(!growing.ranch.is_ready().await);
-    let node = growing.ranch.node(1).unwrap();
+    assert!(!ranch.is_ready().await);
+    let node = ranch.node(1).unwrap();
     let is_logged = async || node.log().contains("it waits for node3. Start");
     wait_until("a warning about node 3", is_logged).await;
 }
 
 /// Asserts that the cluster serves its data, at a version from which it can still go back.
-async fn assert_served(growing: &GrowingRanch, contents: &Contents) {
-    growing.ranch.wait_ready().await.unwrap();
-    assert_unchanged(&growing.ranch, contents).await;
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], SERVED_MIN);
-    assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");
+async fn assert_served(ranch: &Ranch, contents: &Contents) {
+    ranch.wait_ready().await.unwrap();
+    assert_unchanged(ranch, contents).await;
+    assert_eq!(ranch.cluster().await.unwrap().cluster_version, SERVED_MIN);
+    assert_eq!(ranch.restarted_empty(""), 0, "a node has discarded its data");
 }
 
 /// R12.
 #[tokio::test]
 async fn an_old_cluster_is_served_once_its_last_node_is_upgraded() {
-    let (mut growing, contents) = prepare("0.7.0");
+    let (mut ranch, contents) = prepare("0.7.0");
     for (id, release) in [(1, None), (2, None), (3, Some(&TOO_OLD))] {
-        start(&mut growing.ranch, id, release);
+        start(&mut ranch, id, release);
     }
-    growing.ranch.router().start().unwrap();
-    assert_waits_for_node_3(&mut growing, &contents).await;
-    growing.ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
-    start(&mut growing.ranch, 3, None);
-    assert_served(&growing, &contents).await;
+    ranch.router().start().unwrap();
+    assert_waits_for_node_3(&mut ranch, &contents).await;
+    ranch.node(3).unwrap().stop(LIMIT).await.unwrap();
+    start(&mut ranch, 3, None);
+    assert_served(&ranch, &contents).await;
 }
 
 /// R12, R19.
 #[tokio::test]
 async fn an_old_cluster_is_served_without_a_node_that_is_lost() {
-    let (mut growing, contents) = prepare("0.1.0");
+    let (mut ranch, contents) = prepare("0.1.0");
     // The admin key was lost with the node.
     for id in [1, 2] {
-        growing.ranch.node(id).unwrap().set_env("RANCH_ADMIN_KEY", Some(NEW_ADMIN_KEY));
-        start(&mut growing.ranch, id, None);
+        ranch.node(id).unwrap().set_env("RANCH_ADMIN_KEY", Some(NEW_ADMIN_KEY));
+        start(&mut ranch, id, None);
     }
-    growing.ranch.router().start().unwrap();
-    assert_waits_for_node_3(&mut growing, &contents).await;
+    ranch.router().start().unwrap();
+    assert_waits_for_node_3(&mut ranch, &contents).await;
     let recover = async || {
         let recover = ["recover", "--lost", "node3", "--yes", "--admin-key", NEW_ADMIN_KEY];
-        let output = cli(&growing.ranch, "", recover).await;
+        let output = cli(&ranch, "", recover).await;
         output.status.success().then(|| stdout(&output))
     };
     // The survivors refuse a survey during their first election timeout.
     let plan = until("the recovery", LIMIT, recover).await.unwrap();
     assert!(plan.contains(&format!("The cluster version becomes {SERVED_MIN}.")), "{plan}");
     assert!(!plan.contains("may have lost writes"), "{plan}");
-    assert_served(&growing, &contents).await;
-    let mut client = growing.ranch.client(Some(&contents.tenants[0].key)).with_limit(LIMIT);
+    assert_served(&ranch, &contents).await;
+    let mut client = ranch.client(Some(&contents.tenants[0].key)).with_limit(LIMIT);
     assert_eq!(client.write("notes", "after/upgrade", "x").await.unwrap().status, 200);
 }
 
 /// R12, R19: the plan is made from a log that has not been converted.
 #[tokio::test]
 async fn an_old_cluster_is_recovered_from_one_node() {
-    let (mut growing, contents) = prepare("0.1.0");
-    let config = growing.ranch.config().to_str().unwrap().to_owned();
+    let (mut ranch, contents) = prepare("0.1.0");
+    let config = ranch.config().to_str().unwrap().to_owned();
     let recover = ["recover", "--name", "2", "--yes", "--config", &config];
-    let plan = stdout(&cli(&growing.ranch, "", recover).await);
+    let plan = stdout(&cli(&ranch, "", recover).await);
     assert!(plan.contains(&format!("The cluster version becomes {SERVED_MIN}.")), "{plan}");
-    start(&mut growing.ranch, 2, None);
-    growing.ranch.router().start().unwrap();
-    assert_served(&growing, &contents).await;
+    start(&mut ranch, 2, None);
+    ranch.router().start().unwrap();
+    assert_served(&ranch, &contents).await;
 }
 
 /// Starts a cluster of 0.7.0. The nodes `upgraded` run this binary. The nodes `old` and the router
 /// run the previous release.
-async fn start_beside_release(upgraded: &[u32], old: &[u32]) -> (GrowingRanch, Contents, Release) {
+async fn start_beside_release(upgraded: &[u32], old: &[u32]) -> (Ranch, Contents, Release) {
     let release = Release::Binary(previous_binary());
-    let (mut growing, contents) = prepare("0.7.0");
+    let (mut ranch, contents) = prepare("0.7.0");
     for id in upgraded.iter().chain(old) {
-        start(&mut growing.ranch, *id, old.contains(id).then_some(&release));
+        start(&mut ranch, *id, old.contains(id).then_some(&release));
     }
-    install(growing.ranch.router(), Some(&release));
-    growing.ranch.router().start().unwrap();
-    growing.ranch.wait_ready().await.unwrap();
-    (growing, contents, release)
+    install(ranch.router(), Some(&release));
+    ranch.router().start().unwrap();
+    ranch.wait_ready().await.unwrap();
+    (ranch, contents, release)
 }
 
 /// R7, R12: the first upgraded node raises the version, and the upgrade can still be undone.
 #[tokio::test]
 #[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
-    let (mut growing, contents, release) = start_beside_release(&[], &[1, 2, 3]).await;
-    let key = growing.ranch.add_tenant("busy").await.unwrap();
-    let running = support::load(&growing.ranch, "busy", &key, 94).await;
-    roll(&mut growing.ranch, None, &[&running]).await;
-    roll(&mut growing.ranch, Some(&release), &[&running]).await;
-    assert_served(&growing, &contents).await;
-    judge(&growing.ranch, running).await;
-    stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
+    let (mut ranch, contents, release) = start_beside_release(&[], &[1, 2, 3]).await;
+    let key = ranch.add_tenant("busy").await.unwrap();
+    let running = support::load(&ranch, "busy", &key, 94).await;
+    roll(&mut ranch, None, &[&running]).await;
+    roll(&mut ranch, Some(&release), &[&running]).await;
+    assert_served(&ranch, &contents).await;
+    judge(&ranch, running).await;
+    stdout(&cli(&ranch, "", ["verify-state"]).await);
 }
 
 /// R7, R12: the previous release keeps serving while a node is missing. Then its first upgraded
@@ -141,22 +141,22 @@ async fn the_previous_release_is_upgraded_from_a_version_that_it_held_back() {
 #[tokio::test]
 #[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
-    let (mut growing, contents, release) = start_beside_release(&[1], &[2]).await;
-    let key = growing.ranch.add_tenant("busy").await.unwrap();
-    let running = support::load(&growing.ranch, "busy", &key, 91).await;
-    let previous = growing.ranch.node(2).unwrap();
+    let (mut ranch, contents, release) = start_beside_release(&[1], &[2]).await;
+    let key = ranch.add_tenant("busy").await.unwrap();
+    let running = support::load(&ranch, "busy", &key, 91).await;
+    let previous = ranch.node(2).unwrap();
     let has_offered = async || previous.log().contains("to the preferred replica");
     wait_until("node 2 to offer a leadership to node 1", has_offered).await;
     running.progress(200, LIMIT).await.expect("requests succeed");
-    assert_eq!(growing.status().await.unwrap()["cluster_version"], SERVED_MIN - 1);
+    assert_eq!(ranch.cluster().await.unwrap().cluster_version, SERVED_MIN - 1);
 
-    start(&mut growing.ranch, 3, Some(&release));
-    growing.wait("the served version", |now| now["cluster_version"] == SERVED_MIN).await;
-    roll(&mut growing.ranch, None, &[&running]).await;
-    roll(&mut growing.ranch, Some(&release), &[&running]).await;
-    assert_served(&growing, &contents).await;
-    judge(&growing.ranch, running).await;
-    stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
+    start(&mut ranch, 3, Some(&release));
+    wait(&ranch, "the served version", |now| now.cluster_version == SERVED_MIN).await;
+    roll(&mut ranch, None, &[&running]).await;
+    roll(&mut ranch, Some(&release), &[&running]).await;
+    assert_served(&ranch, &contents).await;
+    judge(&ranch, running).await;
+    stdout(&cli(&ranch, "", ["verify-state"]).await);
 }
 
 /// R12: a node cannot announce its binary before it has the metadata, and the version cannot rise
@@ -164,24 +164,24 @@ async fn the_previous_release_serves_its_version_while_a_node_is_missing() {
 #[tokio::test]
 #[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
 async fn the_previous_release_leaves_a_node_that_needs_a_snapshot_to_rise() {
-    let (mut growing, contents, _) = start_beside_release(&[], &[1, 2]).await;
+    let (mut ranch, contents, _) = start_beside_release(&[], &[1, 2]).await;
     // Enough entries for the meta group to purge its log.
     for weight in (0..600).map(|number| number % 2 + 1) {
         let change = json!({"weight": weight});
-        let changed = support::admin(&growing.ranch, Method::PATCH, "tenants/small", change).await;
+        let changed = support::admin(&ranch, Method::PATCH, "tenants/small", change).await;
         assert_eq!(changed.0, 200, "{}", changed.1);
     }
     // Nothing reports a purge.
     tokio::time::sleep(PURGED).await;
-    growing.ranch.router().stop(LIMIT).await.unwrap();
+    ranch.router().stop(LIMIT).await.unwrap();
     for id in [1, 2] {
-        growing.ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
+        ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
     }
     for id in 1..=3 {
-        start(&mut growing.ranch, id, None);
+        start(&mut ranch, id, None);
     }
-    install(growing.ranch.router(), None);
-    growing.ranch.router().start().unwrap();
-    assert_served(&growing, &contents).await;
-    assert_contains(&growing.ranch.node(3).unwrap().log(), &["installing a snapshot group=0 "]);
+    install(ranch.router(), None);
+    ranch.router().start().unwrap();
+    assert_served(&ranch, &contents).await;
+    assert_contains(&ranch.node(3).unwrap().log(), &["installing a snapshot group=0 "]);
 }

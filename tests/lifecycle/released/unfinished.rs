@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::{NODES, layout, members, parts, releases, succeeded, unpack};
 use crate::lifecycle::LIMIT;
-use crate::lifecycle::growing_ranch::GrowingRanch;
-use crate::support::{cli, kill, programs, start_and_wait, stdout};
+use crate::lifecycle::status::wait_until_settled;
+use crate::support::{BINARY, cli, kill, programs, start_and_wait, stdout};
 
 const TENANT: &str = "unfinished";
 const PHEXT: &str = "work";
@@ -163,22 +163,22 @@ async fn the_upload_and_the_move_of_a_release_continue() {
     for (release, unfinished) in all {
         println!("{}", release.display());
         // New certificates would not be valid yet at the time of the release.
-        let mut growing = GrowingRanch::prepare(&Layout { plain: true, ..layout() });
-        unpack(&release, NODES, growing.ranch.dir());
-        unfinished.set_clock(growing.ranch.router(), libfaketime);
-        for id in growing.ranch.node_ids() {
-            unfinished.set_clock(growing.ranch.node(id).unwrap(), libfaketime);
+        let mut ranch = Ranch::prepare(BINARY, &Layout { plain: true, ..layout() }).unwrap();
+        unpack(&release, NODES, ranch.dir());
+        unfinished.set_clock(ranch.router(), libfaketime);
+        for id in ranch.node_ids() {
+            unfinished.set_clock(ranch.node(id).unwrap(), libfaketime);
         }
-        start_and_wait(&mut growing.ranch).await;
-        unfinished.assert_move_finishes(&growing.ranch).await;
-        unfinished.assert_upload_continues(&growing.ranch).await;
-        growing.wait_until_settled(&[1, 2, 3], 3).await;
-        stdout(&cli(&growing.ranch, "", ["verify-state"]).await);
-        assert_eq!(growing.ranch.restarted_empty(""), 0, "a node has discarded its data");
+        start_and_wait(&mut ranch).await;
+        unfinished.assert_move_finishes(&ranch).await;
+        unfinished.assert_upload_continues(&ranch).await;
+        wait_until_settled(&ranch, &[1, 2, 3], 3).await;
+        stdout(&cli(&ranch, "", ["verify-state"]).await);
+        assert_eq!(ranch.restarted_empty(""), 0, "a node has discarded its data");
         // A killed process would leave the files of libfaketime in /dev/shm.
-        growing.ranch.router().stop(LIMIT).await.unwrap();
-        for id in growing.ranch.node_ids() {
-            growing.ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
+        ranch.router().stop(LIMIT).await.unwrap();
+        for id in ranch.node_ids() {
+            ranch.node(id).unwrap().stop(LIMIT).await.unwrap();
         }
     }
 }
