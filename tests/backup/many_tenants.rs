@@ -1,54 +1,24 @@
 //! R22: among many tenants, a backup transfers and stores what has changed.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
 use futures_util::{StreamExt as _, stream};
 use http::Method;
 use ranch_chaos::Ranch;
+use ranch_chaos::relay::Relay;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
 
 use crate::backup::{admin, at, backups, chunk_files, fill, path, restore_and_compare};
 use crate::support::{command, small_ranch, stdout};
 
 const TENANTS: u32 = 150;
 
-/// Takes a backup. Returns its summary, and the number of bytes that the router has sent.
+/// Takes a backup. Returns its summary, and the number of bytes that it has transferred.
 async fn back_up_counting(ranch: &Ranch) -> (Value, u64) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (router, url) = (ranch.addr(), format!("http://{}", listener.local_addr().unwrap()));
-    let (sent, mut relays) = (Arc::new(AtomicU64::new(0)), tokio::task::JoinSet::new());
+    let relay = Relay::start(ranch.addr()).unwrap();
+    relay.set("count".parse().unwrap()).await.unwrap();
     let dir = backups(ranch);
     let mut backup = command(ranch, ["backup", path(&dir), "--json", "--rate-mb-s", "0"]);
-    let mut running = std::pin::pin!(backup.env("RANCH_URL", url).output());
-    let output = loop {
-        let mut client = tokio::select! {
-            output = &mut running => break output.unwrap(),
-            accepted = listener.accept() => accepted.unwrap().0,
-        };
-        let sent = Arc::clone(&sent);
-        relays.spawn(async move {
-            let mut server = TcpStream::connect(router).await.unwrap();
-            let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
-                (client.split(), server.split());
-            let responses = async {
-                let mut buffer = vec![0; 1 << 16];
-                while let Ok(length @ 1..) = from_server.read(&mut buffer).await {
-                    sent.fetch_add(length as u64, Relaxed);
-                    if to_client.write_all(&buffer[..length]).await.is_err() {
-                        break;
-                    }
-                }
-            };
-            tokio::select! {
-                () = responses => {}
-                _ = tokio::io::copy(&mut from_client, &mut to_server) => {}
-            }
-        });
-    };
-    (serde_json::from_str(&stdout(&output)).unwrap(), sent.load(Relaxed))
+    let output = backup.env("RANCH_URL", relay.url()).output().await.unwrap();
+    (serde_json::from_str(&stdout(&output)).unwrap(), relay.hits())
 }
 
 #[tokio::test]
