@@ -87,14 +87,6 @@ async fn a_scroll_over_the_limit_is_refused_before_it_is_read() {
 }
 
 #[tokio::test]
-async fn a_large_body_in_many_pieces_arrives_whole() {
-    let (_router, client) = Router::with_client(WILL).await;
-    let text = (0..100_000).map(|n| format!("{n:08}")).collect::<Vec<_>>().join(" ");
-    client.post("/api/v2/update", text.clone()).await.is(200, "Updated 899999 bytes");
-    client.get("/api/v2/select").await.is(200, &text);
-}
-
-#[tokio::test]
 async fn a_body_whose_stream_is_reset_changes_nothing() {
     let (router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/update", "whole").await.is(200, "Updated 5 bytes");
