@@ -24,7 +24,7 @@ mod unknown;
 mod validate;
 pub mod web_url;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -136,8 +136,25 @@ impl Config {
         };
         let mut config = config.with_environment(&|variable| std::env::var(variable).ok())?;
         config.validate()?;
+        config.make_hosts_zones();
         config.follow_own_address(is_generated);
         Ok(config)
+    }
+
+    /// If nodes share a host, each node without a zone gets its host as its zone. Otherwise, one
+    /// machine could hold a group's majority. On loopback, there is no other machine to use.
+    fn make_hosts_zones(&mut self) {
+        let host = |node: &NodeConfig| {
+            let (host, _) = host_and_port(&node.addr).filter(|_| !is_loopback(&node.addr))?;
+            Some(host.to_ascii_lowercase())
+        };
+        let mut seen = BTreeSet::new();
+        if self.nodes.iter().filter_map(host).all(|host| seen.insert(host)) {
+            return;
+        }
+        for node in self.nodes.iter_mut().filter(|node| node.zone.is_empty()) {
+            node.zone = host(node).unwrap_or_default();
+        }
     }
 
     /// Parses and validates the text of a configuration file. Ignores the environment.

@@ -265,6 +265,24 @@ fn the_error_for_a_missing_file_names_it() {
 }
 
 #[test]
+fn nodes_that_share_a_host_share_a_zone() {
+    for (hosts, first_zone, zones) in [
+        (["a", "b", "c"], "", ["", "", ""]),
+        (["localhost"; 3], "", ["", "", ""]),
+        (["a", "A", "b"], "", ["a", "a", "b"]),
+        (["a", "b", "b"], "rack", ["rack", "b", "b"]),
+    ] {
+        let mut config = Config::default();
+        for (node, host) in config.nodes.iter_mut().zip(hosts) {
+            node.addr = format!("{host}:710{}", node.id);
+        }
+        first_zone.clone_into(&mut config.nodes[0].zone);
+        config.make_hosts_zones();
+        assert_eq!(config.nodes.iter().map(|it| it.zone.as_str()).collect::<Vec<_>>(), zones);
+    }
+}
+
+#[test]
 fn a_file_may_have_any_unicode_encoding() {
     let text = "\u{feff}[cluster]\r\nname = 'Höfe'\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
