@@ -43,6 +43,7 @@ pub enum Feature {
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
     ErasureRights,
     /// A change of access makes scheduled backups due, and reaches restores that have begun.
+    /// A recovery ends the lost nodes' admin keys even without machine keys.
     EndedAccess,
     /// The meta group records the id of each backup repository, and whether it is unencrypted.
     RepositoryIds,

@@ -1,7 +1,7 @@
 //! R16: revoked keys and certificates do not return, and one admin key always remains.
 
 use ranch_proto::schema::{
-    KeyRecord, MetaStatus, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantRecord,
+    KeyRecord, MetaStatus, Recover, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantRecord,
     meta_command::Action,
 };
 use ranch_proto::versions::Feature;
@@ -123,6 +123,23 @@ fn an_admin_key_is_revoked_with_the_last_node_that_has_it() {
     meta.accepted(Action::RemoveNode(5));
     meta.accepted(Action::ForgetNode(5));
     assert_eq!(valid(&meta, ""), ["shared"], "it is the last one");
+}
+
+#[test]
+fn a_recovery_revokes_the_lost_nodes_admin_keys_unless_no_other_is_valid() {
+    let version = Feature::EndedAccess.since();
+    for (version, has_other, left) in
+        [(version, true, "admin"), (version, false, "own"), (version - 1, true, "admin own")]
+    {
+        let mut meta = cluster(version);
+        meta.accepted(Action::AddKey(KeyRecord { nodes: vec![4], ..admin(2, "own") }));
+        if !has_other {
+            meta.accepted(remove("", "admin", false));
+        }
+        let (epoch, lost) = (meta.directory().epoch, vec![4]);
+        meta.accepted(Action::Recover(Recover { epoch, lost, planned_ms: 1, ..<_>::default() }));
+        assert_eq!(valid(&meta, "").join(" "), left);
+    }
 }
 
 #[test]

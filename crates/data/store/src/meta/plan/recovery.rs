@@ -11,6 +11,7 @@ use ranch_proto::schema::{
     Recover, RemovedNode, ShardRecord, ShardRestart, TenantMove, TenantRecord, record::Entity,
     tenant_move::Phase,
 };
+use ranch_proto::versions::Feature;
 
 use super::{
     Plan, Refusal, grants, keys, leaving, losses, put, shard_moves, tenant_moves, tenants,
@@ -35,7 +36,14 @@ pub(super) fn recover(
     let reconciliation = Some(pending);
     let cluster = ClusterRecord { version, reconciliation, ..cluster };
     let mut records = vec![put(Entity::Cluster(cluster))];
-    if directory.nodes.values().any(|node| !node.machine_key.is_empty()) {
+    // Without machine keys, a survivor need not have its own admin key.
+    let keeps_access = directory.keys_of("").any(|key| {
+        let is_lost = !key.nodes.is_empty() && key.nodes.iter().all(|it| recover.lost.contains(it));
+        !is_lost && key.is_valid_at(stamp_ms)
+    });
+    if directory.nodes.values().any(|node| !node.machine_key.is_empty())
+        || (keeps_access && directory.allows(Feature::EndedAccess))
+    {
         records.extend(leaving::revoke_tokens(directory).records);
         records.extend(keys::revoke_of_machines(directory, &recover.lost));
     }
