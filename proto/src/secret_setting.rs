@@ -11,6 +11,8 @@ use crate::schema::{SecretSetting, SetSecret};
 
 /// The name of the notification settings.
 pub const NOTIFICATIONS: &str = "notifications";
+/// The name of a setting that exists once an operator has turned notifications off.
+pub const NOTIFICATIONS_OFF: &str = "notifications.off";
 /// The name of the setting with the HTTPS CA, once that has been replaced.
 pub const HTTPS_CA_SETTING: &str = "https-ca";
 /// Maximum size of a value, in bytes.

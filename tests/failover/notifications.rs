@@ -228,6 +228,8 @@ async fn a_webhook_is_tested_before_it_is_stored_and_stays_secret() {
     let (_, stored) = admin(&ranch, Method::GET, "secrets/notifications", Value::Null).await;
     assert!(stored["value"].as_str().unwrap().contains(SECRET));
     assert_eq!(stdout(&as_admin(&ranch, ["notify", "--off"]).await), "notifications are off\n");
+    let (_, off) = admin(&ranch, Method::GET, "secrets/notifications.off", Value::Null).await;
+    assert_eq!(off["value"], "true", "the status must know that this was a choice");
     ranch.node(1).unwrap().stop(LIMIT).await.unwrap();
     printed += &stdout(&run(&ranch, "debug log --name node1 --texts").await);
     assert!(!printed.contains(SECRET), "{printed}");

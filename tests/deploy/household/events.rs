@@ -291,6 +291,8 @@ impl Household<'_> {
 
     fn back_up(&mut self) {
         self.perform("desk", &format!("ranch backup /backups/{}", self.restores), 1.0);
+        // An old or restored cluster also warns until notifications are set.
+        self.servers.run("desk", "until ranch notify --off; do sleep 1; done");
     }
 
     fn restore(&mut self) {

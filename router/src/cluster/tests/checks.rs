@@ -5,6 +5,7 @@ use ranch_proto::schema::{
     BackupRecord, HealingStatus, HomeZone, Loads, Loss, MoveReason, NodeHealing, RecoveryStatus,
     RemovedNode, RepositoryRecord, Revocation, SecretSetting, TenantRecord, node_healing::Step,
 };
+use ranch_proto::secret_setting::{NOTIFICATIONS, NOTIFICATIONS_OFF};
 
 use super::*;
 
@@ -44,7 +45,9 @@ fn verdict(directory: &Directory) -> String {
     format!("{} {}", cluster.status(), codes(&cluster).join(" ")).trim_end().to_owned()
 }
 
+/// Also sets up notifications, which a cluster with an old tenant needs.
 fn add_tenant(directory: &mut Directory, tenant: TenantRecord) {
+    directory.secrets.insert(NOTIFICATIONS.to_owned(), SecretSetting::default());
     directory.tenants.insert(TenantRecord { id: "ann".into(), shard: 1, ..tenant });
 }
 
@@ -325,6 +328,20 @@ fn a_failed_or_missing_backup_is_a_problem_and_an_overdue_one_a_warning() {
     assert_eq!(with(ago(37), Some(plain)), "ok backup_unencrypted");
     assert_eq!(of(vec![stalled, weekly.clone()]), "degraded backup_stalled backup_damaged");
     assert_eq!(of(vec![weekly, failing]), "degraded backup_failed backup_stalled backup_damaged");
+}
+
+#[test]
+fn a_cluster_that_notifies_nobody_gets_a_warning_unless_it_is_new_or_that_was_chosen() {
+    for (hours, setting, is_reported) in
+        [(35, "other", false), (37, "other", true), (37, NOTIFICATIONS_OFF, false)]
+    {
+        let mut directory = directory_of(&[""; 3], 3, 3);
+        let created_ms = date::now_ms() - hours * HOUR_MS;
+        add_tenant(&mut directory, TenantRecord { created_ms, ..Default::default() });
+        directory.secrets.clear();
+        directory.secrets.insert(setting.to_owned(), SecretSetting::default());
+        assert_eq!(verdict(&directory).contains("nobody_notified"), is_reported, "{setting}");
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::future::join;
 use http::StatusCode;
 use ranch_api::admin::{NotificationSettings, NotificationStatus};
-use ranch_proto::secret_setting::NOTIFICATIONS;
+use ranch_proto::secret_setting::{NOTIFICATIONS, NOTIFICATIONS_OFF};
 
 use super::secrets;
 use crate::describe::{Description, Reply, json};
@@ -44,6 +44,7 @@ pub async fn set(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
 
 pub async fn remove(call: &Call<'_>) -> Result<Response, ApiError> {
     secrets::set(call, NOTIFICATIONS, Bytes::new(), None).await?;
+    secrets::set(call, NOTIFICATIONS_OFF, Bytes::from_static(b"true"), None).await?;
     Ok(show(call))
 }
 

@@ -41,7 +41,7 @@ pub struct NotifyArgs {
     /// Send a test message to the current webhook.
     #[arg(long, conflicts_with_all = ["webhook", "off"])]
     test: bool,
-    /// Turn notifications off.
+    /// Turn notifications off, and end the warning that nobody is notified.
     #[arg(long, conflicts_with = "webhook")]
     off: bool,
     #[command(flatten)]

@@ -222,6 +222,11 @@ checks! {
         "notification_failed",
         "repair the webhook, or set another with `ranch notify WEBHOOK`; routers keep trying",
     );
+    NOBODY_NOTIFIED = warning(
+        "nobody_notified",
+        "run `ranch notify WEBHOOK`. If you monitor the cluster in another way, run `ranch notify \
+         --off`",
+    );
     SCOPE_CHANGED = warning(
         "scope_changed",
         "check the scope with `ranch tenant key list ID`, add a new key, and revoke the old one",
