@@ -53,7 +53,7 @@ impl RepositoryRecord {
     pub fn record(&mut self, result: BackupResult, stamp_ms: u64) {
         self.running = false;
         if !result.repository_id.is_empty() {
-            self.id = result.repository_id;
+            (self.id, self.on_node_disk) = (result.repository_id, result.on_node_disk);
         }
         if !result.failure.is_empty() {
             self.failing = true;

@@ -22,6 +22,7 @@ use ranch_proto::schema::{ExportBase, RecordPiece, RecordPieces, RestoreTenant};
 
 use crate::console::Console;
 use crate::names;
+use crate::node_disks::NodeDisks;
 use crate::source::parse_time;
 
 /// Client with an admin key.
@@ -40,6 +41,8 @@ pub struct Api {
     pub(crate) machine: Option<String>,
     /// Whether only a change of access has made the run due.
     pub(crate) is_extra_run: bool,
+    /// The disks on which a backup would be lost with a node.
+    pub node_disks: NodeDisks,
 }
 
 impl Api {
@@ -55,6 +58,7 @@ impl Api {
             subject: None,
             machine: None,
             is_extra_run: false,
+            node_disks: NodeDisks::default(),
         }
     }
 
@@ -62,7 +66,8 @@ impl Api {
     #[must_use]
     pub fn for_repository(&self, name: &str, trigger: Option<BackupTrigger>) -> Self {
         let subject = Some((name.to_owned(), trigger));
-        Self { subject, ..Self::new(self.http.clone(), self.wait_max, self.console) }
+        let node_disks = self.node_disks.clone();
+        Self { subject, node_disks, ..Self::new(self.http.clone(), self.wait_max, self.console) }
     }
 
     /// Describes the ranch to back up.
@@ -301,6 +306,8 @@ impl Api {
         if let Some((name, trigger)) = self.subject.clone() {
             let known = self.once.ask_json::<LastBackup>(&repositories_call()).await;
             let name = names::among(&known.map_or_default(|it| it.repositories), name).await;
+            // A failed run has no id, and its directory may hang.
+            result.on_node_disk = result.repository_id.is_some() && self.node_disks.hold(&name);
             (result.repository, result.trigger) = (Some(name), trigger);
         }
         if let (Some(machine), Some(failure)) = (&self.machine, &mut result.failure) {
@@ -309,8 +316,8 @@ impl Api {
         while let Err(error) = http.ask_bytes(&call.clone().with_json(&result)).await {
             let is_invalid =
                 matches!(error, ClientError::Refused { status: StatusCode::BAD_REQUEST, .. });
-            // Routers of release 0.8.0 know neither field, and a path may be no valid name.
-            result.unencrypted = false;
+            // Routers of release 0.8.0 know none of these, and a path may be no valid name.
+            (result.unencrypted, result.on_node_disk) = (false, false);
             let omitted = result.repository_id.take().or_else(|| result.repository.take());
             omitted.filter(|_| is_invalid).ok_or(error)?;
         }

@@ -21,6 +21,7 @@ mod index;
 mod list;
 mod manifest;
 mod names;
+mod node_disks;
 mod operations;
 mod prune;
 mod records;
@@ -45,6 +46,7 @@ pub use console::Console;
 pub use encryption::EncryptionKey;
 pub use error::BackupError;
 pub use in_place::{Archiver, InPlaceOptions, InPlaceSummary};
+pub use node_disks::NodeDisks;
 pub use operations::{
     abandon_restore, back_up, forget, list, prune_only, restore, restore_in_place, run_due,
     schedule, verify,

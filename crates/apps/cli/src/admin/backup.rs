@@ -9,10 +9,12 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, value_parser};
 use ranch_api::admin::BackupTrigger;
 use ranch_backup::{
-    Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, PruneResult,
-    RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
+    Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, NodeDisks,
+    PruneResult, RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
 };
+use ranch_config::is_loopback;
 use ranch_connection::options::{AdminArgs, DeadlineArgs};
+use ranch_http_client::is_loopback_url;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_terminal::{duration, notice, text};
 use serde_json::json;
@@ -169,7 +171,13 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
 
 impl BackupArgs {
     fn api(&self) -> Result<Api, CliError> {
-        Ok(Api::new(self.admin.http()?.0, self.admin.url.deadlines.patience(), CONSOLE))
+        let (http, local) = self.admin.http()?;
+        // Nodes on loopback do not belong to a ranch on another machine.
+        let is_local = is_loopback_url(http.base());
+        let nodes = local.config.nodes.iter().filter(|it| is_local || !is_loopback(&it.addr));
+        let mut api = Api::new(http, self.admin.url.deadlines.patience(), CONSOLE);
+        api.node_disks = NodeDisks::find(nodes.map(|it| it.data_dir.as_path()));
+        Ok(api)
     }
 
     fn options(&self, location: &Location) -> Result<BackupOptions, BackupError> {
@@ -202,8 +210,15 @@ async fn take(args: &BackupArgs, location: &Location) -> Result<(), CliError> {
     } else {
         output::line(&run.taken.name)?;
         report_backup(&run.taken);
+        report_node_disk(&api, &location.name());
     }
     Ok(conclude(run)?)
+}
+
+fn report_node_disk(api: &Api, name: &str) {
+    if api.node_disks.hold(name) {
+        notice(&format!("{name} is on this machine's own disk, and is lost with it"));
+    }
 }
 
 /// Describes the pruning, and fails unless the whole run has succeeded.

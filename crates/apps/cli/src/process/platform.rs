@@ -140,19 +140,6 @@ pub(crate) fn hand_over(_: &Path, _: &Path) -> bool {
     true
 }
 
-/// Whether two paths exist on one file system.
-#[cfg(unix)]
-pub(crate) fn share_a_disk(one: &Path, other: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-
-    matches!((one.metadata(), other.metadata()), (Ok(one), Ok(other)) if one.dev() == other.dev())
-}
-
-#[cfg(windows)]
-pub(crate) fn share_a_disk(_: &Path, _: &Path) -> bool {
-    false
-}
-
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {

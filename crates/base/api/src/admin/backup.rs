@@ -180,6 +180,9 @@ pub struct BackupResult {
     /// Whether object storage has the backup in plain; absent if not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unencrypted: bool,
+    /// Whether the repository is on a node's own disk. This needs `repository_id`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub on_node_disk: bool,
     /// What started the run; absent for a person or an unknown program.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -25,6 +25,7 @@ pub async fn report(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError>
         let stores_ids = call.app.directory().read().allows(Feature::RepositoryIds);
         if let Some(id) = given.repository_id.filter(|_| stores_ids) {
             result.repository_id = check_name("repository_id", Some(&id))?;
+            result.on_node_disk = given.on_node_disk;
         }
         result.unencrypted = given.unencrypted && stores_ids;
         result.from_timer = trigger == Some(BackupTrigger::Timer);

@@ -7,7 +7,7 @@ use ranch_backup::{BackupError, BackupOptions, Location, Retention, RunResult, R
 use ranch_terminal::notice;
 use serde_json::json;
 
-use super::{BackupArgs, conclude, report_backup};
+use super::{BackupArgs, conclude, report_backup, report_node_disk};
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::process::platform;
@@ -62,14 +62,12 @@ pub async fn set(
         if !platform::hand_over(dir, &data_dir) {
             notice(&format!("make sure that the services' user can write to {name}"));
         }
-        if platform::share_a_disk(dir, &data_dir) || platform::share_a_disk(dir, Path::new("/")) {
-            notice(&format!("{name} is on this machine's own disk, and is lost with it"));
-        }
         output::advice(&format!(
             "only machines that have {name} take part, so mount it on several of them"
         ));
     }
     ranch_backup::schedule(&api, &options, &machine(args), every_s).await?;
+    report_node_disk(&api, &name);
     output::advice("without Ranch's systemd units, run `ranch backup --due` every minute");
     let text = format!(
         "scheduled backups to {name}; the first begins within a minute, and `ranch status` shows \
