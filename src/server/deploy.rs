@@ -82,7 +82,10 @@ pub enum DeployError {
     OtherNode { name: String, found: String },
     #[error("{name}: {reason}")]
     Refused { name: String, reason: String },
-    #[error("the cluster has no leader yet; its machines must reach each other's `addr`")]
+    #[error(
+        "the cluster has no leader yet; its machines must reach each other's `addr`. If most of \
+         them are lost, first run `ranch recover`, as in docs/how-to/recovery.md"
+    )]
     NoLeader,
     #[error(
         "the cluster is not healthy after {seconds} s: {reason}. See `journalctl -u ranch-node -u \
