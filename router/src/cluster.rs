@@ -107,7 +107,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     home_zones::check(directory, &mut cluster);
     recovery::check(directory, replies, &mut cluster);
     backup::check(directory, now_ms, &mut cluster);
-    notifications::check(directory, now_ms, &mut cluster);
+    precautions::check(directory, now_ms, &mut cluster);
     scopes::check(directory, now_ms, &mut cluster);
     settings::check(replies, &mut cluster);
     timeouts::check(&mut cluster);
@@ -397,7 +397,7 @@ mod maintenance;
 mod majority;
 pub mod monitor;
 mod moves;
-mod notifications;
+mod precautions;
 mod recovery;
 mod redundancy;
 mod routers;
