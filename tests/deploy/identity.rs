@@ -303,6 +303,8 @@ fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
             );
         }
         set_clocks(800);
+        run("ranch4", "until (ranch status || true) | grep backup_missing; do sleep 1; done");
+        run("ranch4", "ranch backup /tmp/backups");
         run("ranch3", wait_for_no_problem);
         run("desk", "until ranch write hello.txt again; do sleep 1; done");
     });

@@ -301,6 +301,7 @@ fn a_failed_or_missing_backup_is_a_problem_and_an_overdue_one_a_warning() {
     assert_eq!(verdict(&new), "ok backup_overdue", "a restored cluster is new");
     assert_eq!(with(ago(99), Some(stored(35))), "ok");
     assert_eq!(with(ago(99), Some(stored(37))), "ok backup_overdue");
+    assert_eq!(with(ago(999), Some(stored(337))), "degraded backup_overdue backup_missing");
     let failed = BackupRecord { failure: "no room".into(), damaged_chunks: 1, ..stored(1) };
     assert_eq!(with(ago(99), Some(failed)), "degraded backup_failed backup_damaged");
 
@@ -326,6 +327,9 @@ fn a_failed_or_missing_backup_is_a_problem_and_an_overdue_one_a_warning() {
     let plain = BackupRecord { repositories, ..stored(1) };
     assert_eq!(with(ago(35), Some(plain.clone())), "ok");
     assert_eq!(with(ago(37), Some(plain)), "ok backup_unencrypted");
+    let local = RepositoryRecord { on_node_disk: true, stored_ms: ago(1), ..weekly.clone() };
+    assert_eq!(of(vec![local.clone()]), "ok backup_overdue");
+    assert_eq!(of(vec![local, weekly.clone()]), "ok");
     assert_eq!(of(vec![stalled, weekly.clone()]), "degraded backup_stalled backup_damaged");
     assert_eq!(of(vec![weekly, failing]), "degraded backup_failed backup_stalled backup_damaged");
 }
