@@ -390,7 +390,7 @@ async fn serve(
         return Err(ApiError::ReadOnlyKey);
     }
     let query = query?;
-    if writes || route.dialect.is_strict(parts.uri.query()) {
+    if writes || route.dialect.is_strict() {
         check_parameters(route, endpoint, &query)?;
     }
     let has_content = writes || parts.method == Method::POST;
@@ -471,8 +471,8 @@ async fn serve_admin(
     run(handler::Admin { call, arguments, body, monitor }).await
 }
 
-/// Rejects unknown parameters: if one is a typo, a write could change something other than
-/// intended.
+/// Rejects unknown parameters: if one is a typo, a request could change or return something other
+/// than intended.
 fn check_parameters(route: &Route, endpoint: &Endpoint, query: &Query<'_>) -> Result<(), ApiError> {
     // Clients send the same parameters to all of SQ's endpoints, and `consistency` with all
     // requests.

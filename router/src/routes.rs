@@ -93,9 +93,8 @@ pub enum OauthUser {
 pub enum Dialect {
     /// JSON errors, and reads reject unknown parameters. Choose this for a new route.
     Strict,
-    /// `Strict` if the query has one of these parameters, and otherwise `Text`. Requests that
-    /// earlier releases accepted thus stay lenient.
-    StrictWith(&'static [&'static str]),
+    /// As `Strict`, but errors are text unless the query has one of these parameters.
+    JsonWith(&'static [&'static str]),
     /// JSON errors, and reads ignore unknown parameters.
     Json,
     /// Text errors, and reads ignore unknown parameters.
@@ -190,17 +189,18 @@ impl Audience {
 }
 
 impl Dialect {
-    /// Whether a read with this raw query rejects unknown parameters.
-    pub fn is_strict(self, query: Option<&str>) -> bool {
-        match self {
-            Self::Strict => true,
-            Self::StrictWith(names) => names.iter().any(|name| params::is_given(query, name)),
-            Self::Json | Self::Text | Self::Sq => false,
-        }
+    /// Whether a read rejects unknown parameters.
+    pub fn is_strict(self) -> bool {
+        matches!(self, Self::Strict | Self::JsonWith(_))
     }
 
+    /// Whether a request with this raw query gets JSON errors without asking for them.
     pub fn has_json_errors(self, query: Option<&str>) -> bool {
-        self == Self::Json || self.is_strict(query)
+        match self {
+            Self::Strict | Self::Json => true,
+            Self::JsonWith(names) => names.iter().any(|name| params::is_given(query, name)),
+            Self::Text | Self::Sq => false,
+        }
     }
 }
 

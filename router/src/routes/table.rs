@@ -28,7 +28,7 @@ use super::Audience::{
     OptionalKey, Supervisors, Tenants,
 };
 use super::Compression::{Gzip, Never};
-use super::Dialect::{Json, Sq, Strict, StrictWith, Text};
+use super::Dialect::{Json, JsonWith, Sq, Strict, Text};
 use super::Memory::{Always, ByHandler, With, Zero};
 use super::OauthUser::{Clients, NewClients, People};
 use super::Preconditions::{Handled, Rejected};
@@ -62,8 +62,8 @@ use crate::notes::steps::Transfer;
 use crate::openapi;
 
 const OTHER: RouteLabel = Call(Unspecified);
-const STRICT_DELETE: Dialect = StrictWith(&["recursive"]);
-const STRICT_LIST: Dialect = StrictWith(&["at", "deleted", "group"]);
+const STRICT_DELETE: Dialect = JsonWith(&["recursive"]);
+const STRICT_LIST: Dialect = JsonWith(&["at", "deleted", "group"]);
 
 /// The usual limit for an admin request's body.
 const SMALL: Body = UpTo(BodyLimit::plain(64 << 10));
@@ -101,7 +101,7 @@ syntax::routes! {
     ["/api/v2/"] { audience: Tenants, compression: Gzip, upgrade: Waits }
     inputs Tenant { call, caller, notes, body, arguments: [c, _], .. }
     path                [label,         dialect,             preconditions, memory]
-    "read/{*c}"         [Call(Read),    StrictWith(&["at"]), Handled,       With("at", PAGE)]
+    "read/{*c}"         [Call(Read),    JsonWith(&["at"]),   Handled,       With("at", PAGE)]
         GET|HEAD Reads  rest::READ       => rest::read(call, caller, c), inline Read;
     "write/{*c}"        [Call(Write),   Text,                Handled,       Zero]
         POST|PUT Writes rest::WRITE      => rest::write(call, caller, c, body), inline Write;

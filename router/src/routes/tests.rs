@@ -136,6 +136,6 @@ fn keyless_and_local_routes_need_no_reservation_or_compression() {
         let columns = (route.memory, route.compression, route.preconditions);
         let expected = (Memory::Zero, Compression::Never, Preconditions::Rejected);
         assert_eq!(columns, expected, "{}", route.path);
-        assert!(!route.dialect.is_strict(None), "{}", route.path);
+        assert!(!route.dialect.is_strict(), "{}", route.path);
     }
 }

@@ -135,7 +135,7 @@ async fn a_stale_read_is_marked_and_served_by_any_replica() {
     let (router, client) = Router::with_client(WILL).await;
     client.post("/api/v2/update", "a").await.is(200, "Updated 1 bytes");
     router.shards.take_calls();
-    for path in ["select?x", "read/1.1.1/1.1.1/1.1.1?x", "get?x", "toc?x", "list?x", "status?x"] {
+    for path in ["select?", "read/1.1.1/1.1.1/1.1.1?", "get?", "toc?", "list?", "status?"] {
         let reply = client.get(&format!("/api/v2/{path}&consistency=stale")).await;
         assert_eq!(reply.status.as_u16(), 200, "{path}");
         assert_eq!(reply.header("x-ranch-applied"), "1", "{path}");

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use crate::support::{ADMIN, Router, WILL};
 
 #[tokio::test]
-async fn a_write_with_an_unknown_parameter_is_refused() {
+async fn a_request_with_an_unknown_parameter_is_refused() {
     let (router, will) = Router::with_client(WILL).await;
     let at = "notes/todo";
     for (method, target, names) in [
@@ -21,6 +21,8 @@ async fn a_write_with_an_unknown_parameter_is_refused() {
         (Method::POST, "write/notes/todo?c=notes/other", "\"c\""),
         (Method::DELETE, "delete/notes/todo?ph%0Aext=foo", r#""ph\next""#),
         (Method::POST, "batch?atomic=true", "atomic"),
+        (Method::GET, "read/notes/todo?phext=foo", "\"phext\""),
+        (Method::GET, "list?prefix=notes/", "\"prefix\""),
     ] {
         let answer = will.send(method.clone(), &format!("/api/v2/{target}"), "text").await;
         let text = answer.text();
@@ -48,7 +50,7 @@ async fn a_write_with_an_unknown_parameter_is_refused() {
         (Method::POST, format!("insert?p=foo&c={at}&s=x&tenant=will&consistency=linearizable")),
         (Method::PUT, format!("write/{at}?p=foo&s=x")),
         (Method::POST, format!("delete?p=foo&c={at}&s=")),
-        // Reads ignore unknown parameters.
+        // SQ's reads ignore unknown parameters.
         (Method::GET, "select?phext=foo&_=1".to_owned()),
         (Method::GET, "toc?colour=red".to_owned()),
         (Method::POST, "where?algo=checksum&limit=1&more=2".to_owned()),
