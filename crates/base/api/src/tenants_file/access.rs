@@ -1,6 +1,6 @@
 //! Unknown fields of a tenants file. Most are notes of the operator and are ignored with a warning.
-//! If one may concern access, such as `"suspended": true`, its entry is rejected. Otherwise a
-//! tenant could have access although its operator believes the opposite.
+//! If one may concern access, such as `"suspended": true`, or is a misspelt quota, its entry is
+//! rejected. Otherwise a tenant could have more access or storage than its operator believes.
 
 /// Beginnings of words that may concern access.
 const PREFIXES: &[&str] = &[
@@ -38,6 +38,7 @@ const PREFIXES: &[&str] = &[
     "permi",
     "privileg",
     "prohibit",
+    "quota",
     "readonly",
     "reject",
     "remov",
@@ -60,6 +61,8 @@ const WORDS: &[&str] = &[
     "acl", "auth", "ban", "banned", "cidr", "hold", "ip", "ips", "live", "off", "on", "open",
     "read", "rights", "state", "status", "until",
 ];
+/// Words that may concern access even with one typo.
+const MISSPELT: &[&str] = &["active", "enabled", "quota"];
 /// Words that mark a field as a free-text note, whatever else its name contains.
 const TEXTS: &[&str] =
     &["comment", "comments", "contact", "description", "email", "label", "mail", "note", "notes"];
@@ -79,7 +82,7 @@ pub(super) fn concerns_access(name: &str) -> bool {
         && any(&|word| {
             WORDS.contains(&word)
                 || PREFIXES.iter().any(|beginning| word.starts_with(beginning))
-                || ["enabled", "active"].iter().any(|known| strsim::osa_distance(word, known) <= 1)
+                || MISSPELT.iter().any(|known| strsim::osa_distance(word, known) <= 1)
         })
 }
 
@@ -124,6 +127,9 @@ mod tests {
             "banned",
             "valid_until",
             "allowed_ips",
+            "quota_gb",
+            "quotamb",
+            "qouta_mb",
         ] {
             assert!(concerns_access(name), "{name}");
         }

@@ -115,8 +115,8 @@ pub enum Fault {
     Hash,
     /// An unknown field that may concern access.
     #[error(
-        "this field is not known and could concern access, so the entry is ignored; use \
-         \"enabled\": true or false, or remove it"
+        "this field is not known and could concern access or the quota, so the entry is ignored; \
+         use \"enabled\": true or false, or \"quota_mb\", or remove it"
     )]
     Access,
     /// `enabled` and `active` contradict each other.
