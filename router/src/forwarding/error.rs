@@ -302,8 +302,8 @@ pub enum ApiError {
          coordinates needs as many components as before; nothing was changed"
     )]
     InvalidTarget { from: String, to: String },
-    #[error("the target {to:?} exists; nothing was changed. With overwrite, it is replaced")]
-    TargetExists { to: String },
+    #[error("the target {to:?} exists; nothing was changed. {remedy}")]
+    TargetExists { to: String, remedy: &'static str },
     #[error("the links cannot be updated: {reason}. Nothing was changed")]
     LinksNotUpdated { reason: String },
     #[error(

@@ -39,16 +39,18 @@ pub fn operation(mut progress: RangeProgress) -> Result<Operation, ForwardError>
     if state == OperationState::Failed {
         progress.scrolls.clear();
     }
-    let is_transfer = matches!(kind, OperationKind::Move | OperationKind::Copy);
+    // The range of listed moves is the whole phext, which is neither their source nor target.
+    let is_listed = op.listed.is_some();
+    let has_target = !is_listed && matches!(kind, OperationKind::Move | OperationKind::Copy);
     Ok(Operation {
         id: hex::encode(&operation.id),
         kind,
         state,
         report: report(&progress, op.dry_run)?,
-        from: as_given(&op.from).to_owned(),
+        from: if is_listed { String::new() } else { as_given(&op.from).to_owned() },
         p: if op.phext.is_empty() { "*".to_owned() } else { op.phext },
-        to_p: is_transfer.then_some(op.to_phext),
-        to: is_transfer.then_some(op.to),
+        to_p: has_target.then_some(op.to_phext),
+        to: has_target.then_some(op.to),
         key_id: operation.key_id,
         started: date::rfc3339(operation.started_ms),
         error,
@@ -83,7 +85,12 @@ pub fn error(op: &RangeOp, progress: &RangeProgress) -> Result<Option<ApiError>,
             let [paths, coordinates] = unambiguous(&from);
             ApiError::Ambiguous { from, paths, coordinates }
         }
-        State::TargetExists => ApiError::TargetExists { to },
+        State::TargetExists if op.listed.is_some() => {
+            ApiError::TargetExists { to, remedy: "Choose a free address" }
+        }
+        State::TargetExists => {
+            ApiError::TargetExists { to, remedy: "With overwrite, it is replaced" }
+        }
         State::IntoItself => ApiError::IntoItself { from, to },
         State::InvalidTarget => ApiError::InvalidTarget { from, to },
         State::HistoryDropped if scroll.is_some_and(|it| it.after.is_none()) => {
@@ -163,4 +170,21 @@ fn erasure_report(erasure: &Erasure) -> Result<ErasureReport, ForwardError> {
         report.kept.push(KeptText { p, coordinate, reason });
     }
     Ok(report)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listed_moves_do_not_seem_to_move_the_whole_phext() {
+        let mut progress = RangeProgress::default();
+        progress.set_state(State::Done);
+        let op = progress.operation.get_or_insert_default().op.get_or_insert_default();
+        op.set_kind(Kind::Move);
+        (op.from, op.to) = ("/".to_owned(), "/".to_owned());
+        op.listed.get_or_insert_default();
+        let shown = operation(progress).unwrap();
+        assert_eq!((shown.from.as_str(), shown.to), ("", None));
+    }
 }

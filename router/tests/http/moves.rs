@@ -45,7 +45,7 @@ async fn one_impossible_move_refuses_the_list() {
         succeed(&client, &format!("PUT {request}")).await;
     }
     for (second, status, message) in [
-        (("b", "taken"), 409, "taken"),
+        (("b", "taken"), 409, "Choose a free address"),
         (("folder", "other"), 404, "folder"),
         (("b", "a"), 400, "a occurs twice"),
         (("b", "new"), 400, "new occurs twice"),

@@ -19,7 +19,8 @@ pub struct Operation {
     pub state: OperationState,
     /// The phext; `*` for a restore of all phexts.
     pub p: String,
-    /// The source of a move or copy, or the pattern or scroll of any other operation.
+    /// The source of a move or copy, or the pattern or scroll of any other operation. Empty for
+    /// `moves`, which has no `to` either.
     pub from: String,
     /// The phext of the targets of a move or copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -89,6 +89,7 @@ async fn wait(client: &PhextClient, id: &str) -> Result<Operation, CliError> {
 pub fn summary(operation: &Operation) -> String {
     let Operation { kind, state, p, from, to_p, to, report, .. } = operation;
     let place = |name: &str, phext: &str| match phext {
+        phext if name.is_empty() => format!("listed scrolls in the phext {phext:?}"),
         DEFAULT_PHEXT => format!("{name:?}"),
         "*" => format!("{name:?} in all phexts"),
         phext => format!("{name:?} in the phext {phext:?}"),
