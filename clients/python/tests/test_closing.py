@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import socket
 import threading
 import time
@@ -82,3 +84,14 @@ def test_other_clients_keep_their_watches(ranch: Ranch, phext: str) -> None:
         Ranch(phext=phext).close()
         ranch.write("a", "hay")
         assert change.result(LIMIT_S).path == "a"
+
+
+# The connections of a loop that has ended are left to the garbage collector.
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_a_client_outlasts_its_event_loop(ranch: Ranch, phext: str) -> None:
+    client = AsyncRanch(phext=phext)
+    for letter in "hay":
+        asyncio.run(client.append("a", letter))
+    asyncio.run(client.close())
+    gc.collect()
+    assert str(ranch.read("a")) == "hay"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -15,6 +17,8 @@ if TYPE_CHECKING:
     from ._connection import Connection
 
 Client = TypeVar("Client", httpx.Client, httpx.AsyncClient)
+# `None` for blocking calls and for Trio, whose connections belong to no event loop.
+Loop = asyncio.AbstractEventLoop | None
 
 # Further calls wait for a connection, so thousands of tasks do not exhaust the file descriptors.
 _CALLS_MAX = 100
@@ -38,7 +42,7 @@ class Pools(Generic[Client]):
         self._kind: type[Client] = kind
         self._connection = connection
         self._timeout = timeout
-        self._by_route: WeakKeyDictionary[Route, dict[bool, Client]] = WeakKeyDictionary()
+        self._by_loop: dict[Loop, WeakKeyDictionary[Route, dict[bool, Client]]] = {}
 
     def check_open(self) -> None:
         """Raise an error if the client is closed."""
@@ -48,14 +52,26 @@ class Pools(Generic[Client]):
     def pool(self, route: Route, *, is_queued: bool) -> Client:
         """Return one of a route's pools."""
         self.check_open()
-        pools = self._by_route.setdefault(route, {})
+        pools = self._by_route().setdefault(route, {})
         size = _CALLS_MAX if is_queued else None
         return pools.get(is_queued) or pools.setdefault(is_queued, self._create(route, size))
 
     def retire(self) -> list[Client]:
         """End the watches, refuse further requests, and return the pools to close."""
         self.watches.end()
-        return [pool for pools in self._by_route.values() for pool in pools.values()]
+        return [pool for pools in self._by_route().values() for pool in pools.values()]
+
+    def _by_route(self) -> WeakKeyDictionary[Route, dict[bool, Client]]:
+        """Return the running event loop's pools. Another loop's connection fails after sending."""
+        loop = None
+        if issubclass(self._kind, httpx.AsyncClient):
+            with suppress(RuntimeError):
+                loop = asyncio.get_running_loop()
+        if loop not in self._by_loop:
+            for other in self._by_loop.copy():
+                if other and other.is_closed():
+                    self._by_loop.pop(other, None)
+        return self._by_loop.setdefault(loop, WeakKeyDictionary())
 
     def _create(self, route: Route, size: int | None) -> Client:
         return self._kind(
