@@ -22,6 +22,7 @@ from ranch_client import (
     Touch,
     Write,
     _lock,
+    _steps,
 )
 from ranch_client.langgraph import RanchStore
 
@@ -116,14 +117,18 @@ def test_a_lock_reports_its_holder_and_its_loss(ranch: Ranch) -> None:
     assert (str(ranch.read("job")), ranch.read("result")) == ("taken over", None)
 
 
-def test_a_lock_is_not_held_once_it_may_have_expired(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock = SimpleNamespace(monotonic=lambda: 0)
-    monkeypatch.setattr(_lock, "time", clock)
+# While the machine sleeps, only `time` advances.
+@pytest.mark.parametrize("advancing", ["monotonic", "time"])
+def test_a_lock_is_not_held_once_it_may_have_expired(
+    advancing: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0, time=lambda: 0, time_ns=time.time_ns)
+    monkeypatch.setattr(_steps, "time", clock)
 
     def expire(lock: _lock.Lock) -> None:
         wait_until(lambda: len(server.received) > 2)
         was_held = lock.held
-        clock.monotonic = lambda: 1
+        setattr(clock, advancing, lambda: 1)
         assert (was_held, lock.held) == (True, False)
 
     free = json_answer({"type": "urn:ranch:error:no-scroll"}, 404)
@@ -163,6 +168,10 @@ async def test_an_asynchronous_lock_is_renewed_and_always_released(
         with pytest.raises(asyncio.CancelledError):
             await holding
         assert await holder.read("job") is None
+        for kind in (SystemExit, GeneratorExit):
+            with pytest.raises(kind):
+                async with holder.lock("job", wait_s=0):
+                    raise kind
 
 
 def test_items_expire_unless_they_are_read(ranch: Ranch) -> None:

@@ -2,7 +2,7 @@
 
 import type { Ranch } from './client.js';
 import { ChangedError, LockLostError, LockTimeoutError, UnavailableError } from './errors.js';
-import { sleep } from './transport.js';
+import { msSince, now, sleep } from './transport.js';
 import type { Options } from './types.js';
 
 const POLL_MS = 200;
@@ -11,6 +11,8 @@ const RETRY_MS = 100;
 const RENEWALS = 3;
 /** A longer timer would fire at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
+/** Timers stop while the machine sleeps, so the clocks are read at least this often. */
+const CHECK_MS = 250;
 
 /** A lock that this program has acquired. */
 export interface Lock {
@@ -37,7 +39,7 @@ export class Lease {
   readonly #ended = new AbortController();
   #token = 0;
   /** When the last successful request was sent. The server counts from a later moment. */
-  #renewed = 0;
+  #renewed = now();
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(ranch: Ranch, path: string, { phext, ttlS = 15 }: LockOptions) {
@@ -78,11 +80,11 @@ export class Lease {
   }
 
   get #leftMs(): number {
-    return this.#renewed + this.#ttlS * 1_000 - performance.now();
+    return this.#ttlS * 1_000 - msSince(this.#renewed);
   }
 
   get #untilRenewalMs(): number {
-    return this.#renewed + (this.#ttlS * 1_000) / RENEWALS - performance.now();
+    return (this.#ttlS * 1_000) / RENEWALS - msSince(this.#renewed);
   }
 
   async #claim(signal: AbortSignal | undefined): Promise<boolean> {
@@ -90,7 +92,7 @@ export class Lease {
     const { process } = globalThis as { process?: { pid?: number } };
     const text = process?.pid ? `process ${process.pid}` : 'a web page';
     try {
-      this.#renewed = performance.now();
+      this.#renewed = now();
       this.#token = await this.#ranch.write(this.#path, text, options);
       // A slow response may have used up much of the time.
       if (this.#untilRenewalMs < 0) await this.#touch(signal);
@@ -102,7 +104,7 @@ export class Lease {
   }
 
   async #touch(signal: AbortSignal | undefined): Promise<void> {
-    const sent = performance.now();
+    const sent = now();
     const options = { phext: this.#phext, ifRevision: this.#token, signal };
     await this.#ranch.touch(this.#path, this.#ttlS, options);
     this.#renewed = sent;
@@ -110,10 +112,8 @@ export class Lease {
 
   async #keep(): Promise<void> {
     const { signal } = this.#ended;
+    this.#awaitExpiry();
     while (!signal.aborted && !this.#lost.signal.aborted) {
-      clearTimeout(this.#timer);
-      const expire = () => this.#lose('could not be renewed in time');
-      this.#timer = setTimeout(expire, Math.min(this.#leftMs, TIMER_MS_MAX));
       try {
         const pause = Math.max(this.#untilRenewalMs, RETRY_MS);
         await sleep(Math.min(pause, TIMER_MS_MAX / RENEWALS), signal);
@@ -123,6 +123,12 @@ export class Lease {
       }
     }
     clearTimeout(this.#timer);
+  }
+
+  #awaitExpiry(): void {
+    const left = this.#leftMs;
+    if (left <= 0) this.#lose('could not be renewed in time');
+    else this.#timer = setTimeout(() => this.#awaitExpiry(), Math.min(left, CHECK_MS));
   }
 
   async #release(): Promise<void> {

@@ -167,11 +167,15 @@ export function now(): Moment {
   return { monotonic: performance.now(), wall: Date.now() };
 }
 
+/** The elapsed time by the clock that has advanced more. */
+export function msSince(then: Moment): number {
+  const { monotonic, wall } = now();
+  return Math.max(monotonic - then.monotonic, wall - then.wall);
+}
+
 /** Whether the server may have forgotten the idempotency key of a write. */
 function isTooLate(since: Moment | undefined): boolean {
-  if (!since) return false;
-  const { monotonic, wall } = now();
-  return Math.max(monotonic - since.monotonic, wall - since.wall) > PATIENCE_MS_MAX;
+  return since !== undefined && msSince(since) > PATIENCE_MS_MAX;
 }
 
 export function isSuccess(reply: Failure): reply is Answer {

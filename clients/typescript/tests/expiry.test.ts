@@ -82,3 +82,12 @@ test('a lock reports its holder, its loss, and errors of its work', async (conte
   await assert.rejects(ranch.lock('job', work, { ttlS: HOUR, waitS: 0 }), LockLostError);
   assert.equal((await ranch.read('job'))?.text, 'taken over');
 });
+
+test('a lock is lost if the machine has slept for its time to live', async (context) => {
+  const work = async ({ signal }: { signal: AbortSignal }) => {
+    const later = Date.now() + 1_000 * HOUR;
+    context.mock.method(Date, 'now', () => later);
+    await once(signal, 'abort', { signal: AbortSignal.timeout(30_000) });
+  };
+  await assert.rejects(ranch.lock('job', work, { ttlS: HOUR }), LockLostError);
+});

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import socket
 import threading
@@ -14,7 +15,7 @@ import anyio
 from . import _process
 from ._errors import ChangedError, LockLostError, LockTimeoutError, RanchError, UnavailableError
 from ._operations import Operations
-from ._steps import Pause, Steps, jitter
+from ._steps import Moment, Pause, Steps, jitter, moment, seconds_since
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -34,7 +35,7 @@ class Lock:
     A child process does not hold it, and neither renews nor releases it.
     """
 
-    def __init__(self, path: str, token: int, ttl_s: int, renewed: float) -> None:
+    def __init__(self, path: str, token: int, ttl_s: int, renewed: Moment) -> None:
         self.path = path
         self.token = token
         self._ttl_s = ttl_s
@@ -46,7 +47,7 @@ class Lock:
     @property
     def held(self) -> bool:
         """Whether the lock cannot have expired, and was not found to be lost."""
-        is_fresh = time.monotonic() < self._renewed + self._ttl_s
+        is_fresh = seconds_since(self._renewed) < self._ttl_s
         return self._is_own() and not self._has_ended and is_fresh
 
     def _is_own(self) -> bool:
@@ -63,7 +64,7 @@ class Lease:
             raise ValueError("ttl_s of a lock must be at least 1")
         self._operations = operations
         self._phext = phext
-        self.lock = Lock(path, 0, ttl_s, float("-inf"))
+        self.lock = Lock(path, 0, ttl_s, (-math.inf, -math.inf))
 
     @contextmanager
     def hold(self, run: Callable[[Steps[Any]], Any]) -> Iterator[Lock]:
@@ -91,7 +92,7 @@ class Lease:
     async def async_hold(self, run: Callable[[Steps[Any]], Awaitable[Any]]) -> AsyncIterator[Lock]:
         """Hold the acquired lock for a block, while a task renews it. `run` carries out steps."""
         lock, lost = self.lock, None
-        failure: Exception | None = None
+        failure: BaseException | None = None
 
         async def keep() -> None:
             while pause := self.pause():
@@ -105,7 +106,8 @@ class Lease:
                 tasks.start_soon(keep)
                 try:
                     yield lock
-                except Exception as error:  # noqa: BLE001 (the task group would wrap it)
+                # The task group would wrap these. Only a cancellation must pass through it.
+                except (Exception, GeneratorExit, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
                     failure = error
                 tasks.cancel_scope.cancel()
         finally:
@@ -132,25 +134,25 @@ class Lease:
         lock, operations = self.lock, self._operations
         text = f"process {os.getpid()} on {socket.gethostname()}"
         try:
-            lock._renewed = time.monotonic()
+            lock._renewed = moment()
             lock.token = yield from operations.write(lock.path, text, self._phext, 0, lock._ttl_s)
             # A slow response may have used up much of the time.
-            if time.monotonic() - lock._renewed > lock._ttl_s / _RENEWALS:
+            if seconds_since(lock._renewed) > lock._ttl_s / _RENEWALS:
                 yield from self._touch(operations)
         except ChangedError:
             return False
         return True
 
     def _touch(self, operations: Operations) -> Steps[None]:
-        lock, sent = self.lock, time.monotonic()
+        lock, sent = self.lock, moment()
         yield from operations.touch(lock.path, lock._ttl_s, self._phext, lock.token)
         lock._renewed = sent
 
     def pause(self) -> float | None:
         """Return the seconds until the next renewal; `None` if the lock is lost."""
         lock = self.lock
-        due = lock._renewed + lock._ttl_s / _RENEWALS
-        return None if lock._has_ended else max(due - time.monotonic(), _RETRY_S)
+        left = lock._ttl_s / _RENEWALS - seconds_since(lock._renewed)
+        return None if lock._has_ended else max(left, _RETRY_S)
 
     def renew(self) -> Steps[None]:
         """Try once to renew the lock."""

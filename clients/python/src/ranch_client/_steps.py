@@ -288,10 +288,14 @@ def moment() -> Moment:
     return time.monotonic(), time.time()
 
 
+def seconds_since(then: Moment) -> float:
+    """Return the elapsed time by the clock that has advanced more."""
+    return max(now - before for now, before in zip(moment(), then, strict=True))
+
+
 def is_too_late(applied_since: Moment | None) -> bool:
     """Whether the server may have forgotten the idempotency key of a write."""
-    clocks = zip(moment(), applied_since, strict=True) if applied_since else ()
-    return any(now - then > PATIENCE_MAX_S for now, then in clocks)
+    return applied_since is not None and seconds_since(applied_since) > PATIENCE_MAX_S
 
 
 def _describe(error: httpx.RequestError) -> str:
