@@ -8,7 +8,7 @@ const ranch = new Ranch({ patience: patience * 1_000, timeout: 3_600_000 });
 const calls = {
   write: () => ranch.write('a.md', text),
   read: () => ranch.read('a.md'),
-  revoke: () => ranch.revokeKey('ann', 'k1'),
+  revoke: () => ranch.revokeKey('ann', 'k-1'),
 };
 try {
   assert.ok(await calls[call]());

@@ -11,7 +11,7 @@ ranch = (AsyncRanch if is_async else Ranch)(patience=float(patience), timeout=36
 calls: dict[str, Callable[[], object]] = {
     "write": lambda: ranch.write("a.md", text),
     "read": lambda: ranch.read("a.md"),
-    "revoke": lambda: ranch.revoke_key("ann", "k1"),
+    "revoke": lambda: ranch.revoke_key("ann", "k-1"),
 }
 try:
     result = calls[call]()

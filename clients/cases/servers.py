@@ -57,7 +57,7 @@ ANSWERS = {
     "done": _DONE,
     "slowly done": replace(_DONE, delay_s=7),
     "text": replace(_DONE, body="hay " * PACKET_BYTES),
-    "revoked": _of_ranch({"tenant_id": "ann", "key_id": "k1", "status": "revoked"}),
+    "revoked": _of_ranch({"tenant_id": "ann", "key_id": "k-1", "status": "revoked"}),
     "dropped": Answer(),
     "silent": Answer(stays_open=True),
     "stalled": replace(_DONE, lacks_end=True, stays_open=True),

@@ -50,7 +50,7 @@ def command_of(client: str, call: str, patience: str) -> list[str | Path]:
     words = {
         "write": ["write", "a.md", text],
         "read": ["read", "a.md"],
-        "revoke": ["tenant", "key", "revoke", "ann", "k1"],
+        "revoke": ["tenant", "key", "revoke", "ann", "k-1"],
     }
     limits = ["--patience-s", patience, "--idle-timeout-s", "3600"]
     return [os.environ["RANCH_BINARY"], *words[call], *limits]

@@ -44,6 +44,13 @@ def test_watch(ranch: Ranch, phext: str) -> None:
     assert next(ranch.watch(since=first)).path == "elsewhere"
 
 
+def test_a_watch_delivers_texts_that_are_too_large_for_an_event(ranch: Ranch) -> None:
+    texts = [letter * (1 << 20) + "ä" for letter in "ab"]
+    first, _ = (ranch.write("a", text) for text in texts)
+    watch = ranch.watch(since=first - 1, texts=True, every=True)
+    assert [next(watch).text == text for text in texts] == [True, True]
+
+
 def test_a_watch_covers_the_phext_that_reads_use(ranch: Ranch, phext: str) -> None:
     since = ranch.write(phext, "hay") - 1
     with Ranch() as default:

@@ -51,12 +51,15 @@ async def test_an_empty_scope_is_not_the_whole_tenant() -> None:
 
 @pytest.mark.anyio
 async def test_child_keys_need_no_admin_key(ranch: Ranch, phext: str) -> None:
-    scope = [Rule("a/", phext)]
+    scope = [Rule("a/"), Rule("shared/", "*")]
     child, again = (
         ranch.add_child_key(phext, scope=scope, manages_keys=True, idempotency_key=phext)
         for _ in range(2)
     )
     assert child == again
+    assert child.scope == (Rule("a/", phext), Rule("shared/"))
+    with pytest.raises(RanchError, match="is empty"):
+        ranch.add_child_key("empty", scope=[Rule()])
     async with AsyncRanch(key=child.secret, phext=phext) as agent:
         await agent.write("a/b", "hay")
         with pytest.raises(OutOfScopeError):
@@ -66,5 +69,8 @@ async def test_child_keys_need_no_admin_key(ranch: Ranch, phext: str) -> None:
         assert [key.id for key in await agent.child_keys()] == [reader.id]
     with Ranch(key=reader.secret, phext=phext) as limited:
         assert [entry.text for entry in limited.snapshot(texts=True).entries] == ["hay"]
+    for mistake in (phext, child.secret):
+        with pytest.raises(ValueError, match="nothing was revoked"):
+            ranch.revoke_child_key(mistake)
     assert ranch.revoke_child_key(child.id)
     assert not ranch.revoke_child_key(reader.id)

@@ -121,6 +121,9 @@ def test_a_watch_continues_a_snapshot(ranch: Ranch, monkeypatch: pytest.MonkeyPa
 def test_a_snapshot_of_all_phexts_is_refused(ranch: Ranch) -> None:
     with pytest.raises(ValueError, match="one phext"):
         ranch.snapshot(phext="*")
+    for call in (ranch.list, ranch.list_folder, ranch.delete_all):
+        with pytest.raises(ValueError, match="one phext"):
+            call("a/", phext="*")
     with Ranch(phext="*") as everywhere, pytest.raises(ValueError, match="one phext"):
         everywhere.snapshot()
 

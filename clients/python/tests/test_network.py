@@ -140,10 +140,10 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "phexts": lambda it: it.name in [phext.name for phext in it.ranch.phexts()],
     "add_key": add_key,
     "keys": lambda it: it.key_id in [key.id for key in it.admin.keys("demo")],
-    "revoke_key": lambda it: [it.admin.revoke_key("demo", key) for key in (it.key_id, "none")],
+    "revoke_key": lambda it: [it.admin.revoke_key("demo", key) for key in (it.key_id, "k-0")],
     "add_child_key": lambda it: it.ranch.add_child_key(it.name).label == it.name,
     "child_keys": lambda it: [key.id == it.key_id for key in it.ranch.child_keys()],
-    "revoke_child_key": lambda it: [it.ranch.revoke_child_key(key) for key in (it.key_id, "none")],
+    "revoke_child_key": lambda it: [it.ranch.revoke_child_key(key) for key in (it.key_id, "k-0")],
 }
 
 

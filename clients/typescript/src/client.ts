@@ -4,7 +4,14 @@
 
 import { checkedText, checkOptions } from './arguments.js';
 import { type ConnectionSettings, connection } from './connection.js';
-import { type Answer, ChangedError, documentOf, GoneError, RanchError } from './errors.js';
+import {
+  type Answer,
+  ChangedError,
+  documentOf,
+  GoneError,
+  RanchError,
+  UnavailableError,
+} from './errors.js';
 import { EventParser, type ServerEvent } from './events.js';
 import {
   CHILDREN,
@@ -15,6 +22,7 @@ import {
   keyOf,
   keyRequest,
   keysPath,
+  type Rule,
 } from './keys.js';
 import { children, type Listed, toEntry, withTexts } from './listings.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
@@ -412,10 +420,7 @@ export class Ranch {
    */
   async snapshot(pattern = '', options: Options & { texts?: boolean } = {}): Promise<Snapshot> {
     checkOptions(options, [...COMMON, 'texts']);
-    // The list would be that of a phext named `*`, whereas its watch would cover all phexts.
-    if (this.#p(options) === '*') {
-      throw new TypeError('a snapshot covers one phext: name it, or watch all with `since: 0`');
-    }
+    this.#checkOnePhext(options);
     // A poll without a start has no changes.
     const poll = this.#watchRequest(pattern, options, { wait: 0 });
     const answer = await this.#transport.success(poll, options.signal);
@@ -558,13 +563,13 @@ export class Ranch {
       ...(item.similarity !== undefined && { similarity: item.similarity }),
     });
     return new Pages<SearchResult>(this.#transport, request, SEARCH, {
-      limit: 20,
       ...options,
+      limit: options.limit === undefined ? 20 : options.limit,
     }).each(convert);
   }
 
   /**
-   * Follows changes, from now on or since a revision. 0 begins with all scrolls that there are; when
+   * Follows changes, from the first iteration on or since a revision. 0 begins with all scrolls; when
    * they are complete, `onReady` is called with the revision. The watch reconnects by itself until
    * `signal` ends it. It delivers the latest change of each scroll, and all changes with `every`.
    * Throws a `GoneError` if changes since the revision may be missing: begin again with 0.
@@ -627,6 +632,7 @@ export class Ranch {
   /** Deletes all scrolls that `list` shows for a pattern; `*` is the whole phext. */
   async deleteAll(pattern: string, options: RangeOptions = {}): Promise<Report> {
     checkOptions(options, RANGE);
+    this.#checkOnePhext(options);
     return this.#range('DELETE', `delete/${encode(pattern)}`, options, { recursive: true });
   }
 
@@ -785,14 +791,21 @@ export class Ranch {
 
   /**
    * Creates a key with at most the access and lifetime of the client's key, and returns it with its
-   * secret. It needs no admin key.
+   * secret. It needs no admin key. As in `search`, a rule without a phext covers the client's, and all
+   * if the client has none. The phext `*` stands for all.
    */
   async addChildKey(
     label: string,
     options: ChildKeyOptions & KeyChangeOptions = {},
   ): Promise<Key & { secret: string }> {
     checkOptions(options, KEY);
-    return this.#addKey(CHILDREN, { ...options, label });
+    // A rule without a pattern must name its phext, so that an empty one is still refused.
+    const inPhext = (rule: Rule): Rule => {
+      const isDefault = rule.phext === undefined && rule.pattern !== undefined;
+      return { ...rule, phext: unlessAll(isDefault ? this.#phext : rule.phext) };
+    };
+    const scope = options.scope ? options.scope.map(inPhext) : options.scope;
+    return this.#addKey(CHILDREN, { ...options, label, scope });
   }
 
   /** Lists the descendants of the client's key. */
@@ -823,6 +836,10 @@ export class Ranch {
 
   async #revokeKey(keys: string, keyId: string, options: KeyChangeOptions): Promise<boolean> {
     checkOptions(options, KEY_CHANGE);
+    // A label or a secret would revoke nothing. The message must not quote a secret.
+    if (!keyId.startsWith('k-')) {
+      throw new TypeError("nothing was revoked: pass the key's `id`, not its label or secret");
+    }
     const path = `${keys}/${encodeURIComponent(keyId)}`;
     const request = withIdempotencyKey({ method: 'DELETE', path }, options);
     const answer = await this.#transport.unless('no-key', request, options.signal);
@@ -831,6 +848,7 @@ export class Ranch {
   }
 
   #list(pattern: string, options: ListOptions, group?: number): Pages<Listed> {
+    this.#checkOnePhext(options);
     const path = pattern ? `list/${encode(pattern)}` : 'list';
     const deleted = options.deleted || undefined;
     const at = moment(options.at ?? (deleted && 0));
@@ -859,7 +877,7 @@ export class Ranch {
         if (isSuccess(reply)) {
           const { changes, revision }: Watch = documentOf(reply, 'changes');
           retry.succeeded();
-          yield* changes.map(toChange);
+          for (const change of changes) yield await this.#withText(toChange(change), options);
           onReady?.(revision);
           [since, onReady] = [revision, undefined];
         }
@@ -881,7 +899,7 @@ export class Ranch {
             if (event.name) retry.succeeded();
             const data = parse(event);
             since = data.cursor ?? data.revision ?? since;
-            if (event.name === 'change') yield toChange(data);
+            if (event.name === 'change') yield await this.#withText(toChange(data), options);
             if (event.name === 'ready') {
               onReady?.(data.revision ?? 0);
               // A watch that resumes is not ready a second time.
@@ -897,8 +915,34 @@ export class Ranch {
     }
   }
 
+  /** Reads a text that is too large for an event. Like the watch, this outlasts any outage. */
+  async #withText(change: Change, { texts, signal }: WatchOptions): Promise<Change> {
+    const { op, phext, path, revision, mediaType, text } = change;
+    if (!texts || op !== 'write' || mediaType || text !== undefined) return change;
+    for (;;) {
+      try {
+        // The history need not reach back to the revision of a scroll that is unchanged.
+        for (const at of [undefined, revision]) {
+          const file = await this.readFile(path, { phext, at, signal });
+          if (file?.revision === revision) return { ...change, text: checkedText(file.data) };
+        }
+        return change;
+      } catch (error) {
+        if (error instanceof GoneError) return change;
+        if (!(error instanceof UnavailableError)) throw error;
+      }
+      await sleep(POLL_MS, signal);
+    }
+  }
+
   #p(options: Options): string | undefined {
     return options.phext ?? this.#phext;
+  }
+
+  /** Refuses `*` where it would not stand for all phexts, but for one with this name. */
+  #checkOnePhext(options: Options): void {
+    if (this.#p(options) !== '*') return;
+    throw new TypeError('this call covers one phext: name it, or repeat it for all `phexts()`');
   }
 
   #request(method: string, path: string, options: Options, more: Request['params'] = {}): Request {

@@ -266,7 +266,7 @@ export interface Change extends Attributes {
   path: string;
   size: number;
   modified: Date;
-  /** Given if the watch asks for texts. */
+  /** Given if the watch asks for texts, unless it has over 1 MiB and has left the history. */
   text?: string;
   /** A new watch continues after this change with `since: change.cursor ?? change.revision`. */
   cursor?: string;

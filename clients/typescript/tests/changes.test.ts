@@ -44,6 +44,15 @@ test('watch', async () => {
   assert.deepEqual([seen, ready], [['hay', 'hay, oats', 'delete'], 1]);
 });
 
+test('a watch delivers texts that are too large for an event', async () => {
+  const texts = ['a', 'b'].map((letter) => `${letter.repeat(1 << 20)}ä`);
+  const since = await ranch.write('before', 'hay');
+  for (const text of texts) await ranch.write('a', text);
+  const watch = ranch.watch('a', { since, texts: true, every: true });
+  for (const text of texts) assert.ok((await watch.next()).value.text === text);
+  await watch.return(undefined);
+});
+
 test('history', async () => {
   const first = await ranch.write('notes/todo', 'hay');
   await ranch.delete('notes/todo');

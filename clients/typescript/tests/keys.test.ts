@@ -43,10 +43,14 @@ test('an empty scope is not the whole tenant', async () => {
 
 test('child keys need no admin key', async () => {
   const phext = `typescript-${crypto.randomUUID()}`;
-  const owner = new Ranch();
-  const options = { scope: [{ pattern: 'a/', phext }], managesKeys: true, idempotencyKey: phext };
+  const owner = new Ranch({ phext });
+  const shared = { pattern: 'shared/' };
+  const scope = [{ pattern: 'a/' }, { ...shared, phext: '*' }];
+  const options = { scope, managesKeys: true, idempotencyKey: phext };
   const child = await owner.addChildKey(phext, options);
   assert.deepEqual(await owner.addChildKey(phext, options), child);
+  assert.deepEqual(child.scope, [{ pattern: 'a/', phext }, shared]);
+  await assert.rejects(owner.addChildKey('empty', { scope: [{}] }), /is empty/);
   const agent = new Ranch({ key: child.secret, phext });
   await agent.write('a/b', 'hay');
   await assert.rejects(agent.write('b', 'hay'), OutOfScopeError);
@@ -57,6 +61,9 @@ test('child keys need no admin key', async () => {
   );
   assert.deepEqual(await agent.childKeys(), [reader]);
   assert.equal((await new Ranch({ key: secret, phext }).snapshot()).entries.length, 1);
+  for (const mistake of [phext, child.secret]) {
+    await assert.rejects(owner.revokeChildKey(mistake), /nothing was revoked/);
+  }
   assert.equal(await owner.revokeChildKey(child.id), true);
   assert.equal(await owner.revokeChildKey(reader.id), false);
 });

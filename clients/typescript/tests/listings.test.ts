@@ -115,6 +115,8 @@ test('a watch continues a snapshot', async (t) => {
 
 test('a snapshot of all phexts is refused', async () => {
   await assert.rejects(ranch.snapshot('', { phext: '*' }), /one phext/);
+  await assert.rejects(ranch.deleteAll('a/', { phext: '*' }), /one phext/);
+  assert.throws(() => ranch.list('a/', { phext: '*' }), /one phext/);
   await assert.rejects(new Ranch({ phext: '*' }).snapshot(), /one phext/);
 });
 

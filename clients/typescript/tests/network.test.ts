@@ -100,13 +100,13 @@ const ROWS: Record<string, (it: Case) => Promise<unknown>> = {
   keys: async (it) => (await it.admin.keys('demo')).some((key) => key.id === it.keyId),
   revokeKey: async ({ admin, keyId }) => [
     await admin.revokeKey('demo', keyId),
-    await admin.revokeKey('demo', 'none'),
+    await admin.revokeKey('demo', 'k-0'),
   ],
   addChildKey: async ({ ranch, name }) => (await ranch.addChildKey(name)).label === name,
   childKeys: async ({ ranch, keyId }) => (await ranch.childKeys()).map((key) => key.id === keyId),
   revokeChildKey: async ({ ranch, keyId }) => [
     await ranch.revokeChildKey(keyId),
-    await ranch.revokeChildKey('none'),
+    await ranch.revokeChildKey('k-0'),
   ],
 };
 

@@ -11,7 +11,7 @@ import httpx
 
 from . import _compression, _download, _keys, _listings, _process, _ranges, _upload
 from ._connection import connection
-from ._events import Follower
+from ._events import Follower, with_text
 from ._lock import Lease
 from ._monitor import Attempt
 from ._operations import Operations
@@ -440,7 +440,7 @@ class AsyncRanch:
         every: bool = False,
         on_ready: Callable[[int], object] | None = None,
     ) -> AsyncIterator[Change]:
-        """Follow changes, from now on or since a revision or the cursor of a change.
+        """Follow changes, from the first iteration on, or since a revision or a change's cursor.
 
         0 begins with all scrolls that there are; when they are complete, `on_ready` is called with
         the revision. The watch reconnects by itself. It delivers the latest change of each scroll,
@@ -705,8 +705,11 @@ class AsyncRanch:
     ) -> Key:
         """Create a key with at most the access and lifetime of the client's key.
 
-        It needs no admin key. The arguments are those of `add_key`.
+        It needs no admin key. The arguments are those of `add_key`. As in `search`, a rule without
+        a phext covers the client's, and all if the client has none.
         """
+        if scope is not None:
+            scope = [_keys.in_phext(rule, self._operations.phext) for rule in scope]
         steps = _keys.add(
             _keys.CHILDREN,
             role=role,
@@ -744,7 +747,8 @@ class AsyncRanch:
                         if follower.is_open(response):
                             async for data in pieces:
                                 for change in follower.receive(data):
-                                    yield change
+                                    if whole := await self._completed(follower, change):
+                                        yield whole
                                     if self._pools.get().watches.have_ended:
                                         return
                                 # After a fork, the child must not read the parent's stream.
@@ -765,6 +769,17 @@ class AsyncRanch:
                 reply = error
             if not (watches := self._pools.get().watches).have_ended:
                 await watches.async_pause(follower.pause(reply))
+
+    async def _completed(self, follower: Follower, change: Change) -> Change | None:
+        """Add a text that the event lacks. Return `None` if the client is closed meanwhile."""
+        if not follower.lacks_text(change):
+            return change
+        try:
+            return await self._run(with_text(self._operations, change), is_queued=False)
+        except RuntimeError:
+            if not self._pools.get().watches.have_ended:
+                raise
+        return None
 
     async def _open(
         self, build: Callable[[httpx.AsyncClient], httpx.Request], *, is_queued: bool

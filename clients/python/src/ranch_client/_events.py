@@ -3,23 +3,28 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from ._steps import Reply, Retry
+from ._errors import GoneError, UnavailableError
+from ._steps import Pause, Reply, Retry, Steps
 from ._times import from_ms
 from ._types import Change
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from ._operations import Operations
     from ._schema import WatchChange
 
 # The server sends a bookmark every 10 seconds, so a longer silence is a broken connection.
 SILENCE_MAX_S = 35.0
 _OK = 200
+# The pause between the attempts to read a text during an outage.
+_OUTAGE_PAUSE_S = 1.0
 
 
 def parse_time(text: str) -> datetime:
@@ -80,6 +85,11 @@ class Follower:
             if change:
                 yield change
 
+    def lacks_text(self, change: Change) -> bool:
+        """Whether the server has omitted a requested text, because it is too large for an event."""
+        is_text = change.op == "write" and not change.media_type
+        return "texts" in self._params and is_text and change.text is None
+
     def _handle(self, event: dict[str, str]) -> Change | None:
         data: Any = json.loads(event.get("data") or "{}")
         cursor = data.get("cursor", data.get("revision", event.get("id")))
@@ -114,3 +124,20 @@ class Follower:
             hash=change.get("hash"),
             folder_move=(moved["from"], moved["to"]) if moved else None,
         )
+
+
+def with_text(operations: Operations, change: Change) -> Steps[Change]:
+    """Read the text of a change. Like the watch itself, this outlasts any outage."""
+    while True:
+        try:
+            # The history need not reach back to the revision of a scroll that is unchanged.
+            for at in (None, change.revision):
+                file = yield from operations.read_file(change.path, change.phext, at)
+                if file and file.revision == change.revision:
+                    return replace(change, text=file.data.decode())
+        except GoneError:
+            pass
+        except UnavailableError:
+            yield Pause(_OUTAGE_PAUSE_S)
+            continue
+        return change

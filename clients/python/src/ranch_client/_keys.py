@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timezone
 from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote
@@ -25,7 +25,8 @@ CHILDREN = "keys"
 class Rule:
     """Allows access to the scrolls that `pattern` selects in `phext`. `None` stands for all.
 
-    Without `role`, the rule has that of its key.
+    In `add_child_key`, `phext` is that of the client by default, and `*` stands for all. Without
+    `role`, the rule has that of its key.
     """
 
     pattern: str | None = None
@@ -79,6 +80,12 @@ def add(
     return _key(document((yield from success(request, patience)), "api_key"))
 
 
+def in_phext(rule: Rule, default: str | None) -> Rule:
+    """Give a rule without a phext the client's. An empty rule stays empty, so it is refused."""
+    phext = default if rule.phext is None and rule.pattern is not None else rule.phext
+    return replace(rule, phext=None if phext == "*" else phext)
+
+
 def list_all(path: str, patience: float) -> Steps[list[Key]]:
     """List the keys that are not revoked."""
     response = yield from success(Request("GET", path), patience)
@@ -87,6 +94,9 @@ def list_all(path: str, patience: float) -> Steps[list[Key]]:
 
 def revoke(path: str, key_id: str, idempotency_key: str | None, patience: float) -> Steps[bool]:
     """Revoke a key, and return whether there was one."""
+    # A label or a secret would revoke nothing. The message must not quote a secret.
+    if not key_id.startswith("k-"):
+        raise ValueError("nothing was revoked: pass the key's `id`, not its label or secret")
     request = Request("DELETE", f"{path}/{quote(key_id, safe='')}").once(idempotency_key)
     response = yield from unless("no-key", request, patience)
     if response is None:

@@ -94,9 +94,7 @@ def snapshot(
     operations: Operations, pattern: str, phext: str | None, *, texts: bool
 ) -> Steps[Snapshot]:
     """List scrolls at the tenant's current revision."""
-    # The list would be that of a phext named `*`, whereas its watch would cover all phexts.
-    if operations.phext_or_own(phext) == "*":
-        raise ValueError("a snapshot covers one phext: name it, or watch all with `since=0`")
+    operations.check_one_phext(phext)
     # A poll without a start has no changes.
     params = operations.watch_params(pattern, phext, None, texts=False, every=False)
     poll = Request("GET", "watch", {**params, "wait": "0"})

@@ -90,6 +90,11 @@ class Operations:
         given = {"p": self.phext_or_own(phext), **more}
         return {name: value for name, value in given.items() if value is not None}
 
+    def check_one_phext(self, phext: str | None) -> None:
+        """Refuse `*` where it would not stand for all phexts, but for one with this name."""
+        if self.phext_or_own(phext) == "*":
+            raise ValueError("this call covers one phext: name it, or repeat it for all `phexts()`")
+
     def params_at(self, phext: str | None, at: At | None) -> dict[str, str]:
         """Return the parameters for a read now, or at a moment."""
         return self.params(phext, at=_moment(at))
@@ -404,6 +409,7 @@ class Operations:
         key: str | None,
     ) -> Steps[Report]:
         """Delete the scrolls of a pattern."""
+        self.check_one_phext(phext)
         params = self.params(phext, **_ranges.flags(recursive=True, dry_run=dry_run))
         request = Request("DELETE", f"delete/{encode(pattern)}", params)
         return _ranges.run(request, self.patience, on_progress, key)
@@ -458,6 +464,7 @@ class Operations:
         hashes: bool = False,
     ) -> Pages[Entry]:
         """List scrolls."""
+        self.check_one_phext(phext)
         path = f"list/{encode(pattern)}" if pattern else "list"
 
         def entry(item: schema.ListResult) -> Entry:
@@ -482,6 +489,7 @@ class Operations:
 
     def groups(self, pattern: str, phext: str | None, at: At | None) -> Pages[Child]:
         """Count the scrolls of a folder by subfolder."""
+        self.check_one_phext(phext)
 
         def child(item: schema.ListResult) -> Child:
             return Child(item["group"], item.get("folder", False), item["scrolls"], item["bytes"])

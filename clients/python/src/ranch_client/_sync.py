@@ -11,7 +11,7 @@ import httpx
 
 from . import _compression, _download, _keys, _listings, _process, _ranges, _upload
 from ._connection import connection
-from ._events import Follower
+from ._events import Follower, with_text
 from ._lock import Lease
 from ._monitor import Attempt
 from ._operations import Operations
@@ -432,7 +432,7 @@ class Ranch:
         every: bool = False,
         on_ready: Callable[[int], object] | None = None,
     ) -> Iterator[Change]:
-        """Follow changes, from now on or since a revision or the cursor of a change.
+        """Follow changes, from the first iteration on, or since a revision or a change's cursor.
 
         0 begins with all scrolls that there are; when they are complete, `on_ready` is called with
         the revision. The watch reconnects by itself. It delivers the latest change of each scroll,
@@ -695,8 +695,11 @@ class Ranch:
     ) -> Key:
         """Create a key with at most the access and lifetime of the client's key.
 
-        It needs no admin key. The arguments are those of `add_key`.
+        It needs no admin key. The arguments are those of `add_key`. As in `search`, a rule without
+        a phext covers the client's, and all if the client has none.
         """
+        if scope is not None:
+            scope = [_keys.in_phext(rule, self._operations.phext) for rule in scope]
         steps = _keys.add(
             _keys.CHILDREN,
             role=role,
@@ -734,7 +737,8 @@ class Ranch:
                         if follower.is_open(response):
                             for data in pieces:
                                 for change in follower.receive(data):
-                                    yield change
+                                    if whole := self._completed(follower, change):
+                                        yield whole
                                     if self._pools.get().watches.have_ended:
                                         return
                                 # After a fork, the child must not read the parent's stream.
@@ -755,6 +759,17 @@ class Ranch:
                 reply = error
             if not (watches := self._pools.get().watches).have_ended:
                 watches.pause(follower.pause(reply))
+
+    def _completed(self, follower: Follower, change: Change) -> Change | None:
+        """Add a text that the event lacks. Return `None` if the client is closed meanwhile."""
+        if not follower.lacks_text(change):
+            return change
+        try:
+            return self._run(with_text(self._operations, change), is_queued=False)
+        except RuntimeError:
+            if not self._pools.get().watches.have_ended:
+                raise
+        return None
 
     def _open(
         self, build: Callable[[httpx.Client], httpx.Request], *, is_queued: bool

@@ -308,6 +308,7 @@ class Usage:
 class Change:
     """A change of a scroll. `text` is given if the watch asks for texts.
 
+    Only a text over 1 MiB that was replaced and has left the history is missing.
     A new watch continues after it with `since=change.cursor or change.revision`.
     """
 
