@@ -47,6 +47,23 @@ async fn a_purge_loses_no_write_that_follows_the_archive() {
 }
 
 #[tokio::test]
+async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
+    let shell = Shell::start().await;
+    shell.save("large", "hay ".repeat(2_000_000));
+    shell.out("for n in 1 2 3 4; do ranch write 1.1.1/1.1.1/1.1.$n < large; done").await;
+    shell.out("ranch write z oats --ttl 1h && ranch write z barley --phext later").await;
+    // The full pipe stops each command while the scroll moves into what it has read already.
+    for (command, change, text) in [
+        ("export --format jsonl", "mv z 1.1.1/1.1.1/1.1.1 --overwrite", "oats"),
+        ("tenant archive will -", "write a barley; ranch delete z --phext later", "barley"),
+    ] {
+        let copy =
+            format!("ranch {command} | (head -c 9999; ranch {change} >&2; cat) | tail -c 9999");
+        assert!(shell.out(&copy).await.contains(&format!(r#""text":"{text}""#)), "{command}");
+    }
+}
+
+#[tokio::test]
 async fn an_in_place_restore_archives_what_the_history_cannot_keep() {
     let shell = Shell::start().await;
     let restore = "ranch restore ../backups --tenant will --in-place";

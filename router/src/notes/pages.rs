@@ -7,11 +7,11 @@
 use futures_util::{Stream, stream};
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
-use ranch_proto::schema::{ScanScrolls, Scroll, TenantRecord, read_reply, read_request};
+use ranch_proto::schema::{ScanScrolls, Scroll, read_reply, read_request};
 use ranch_proto::sizes::{SCROLL_MAX, parts_of};
 
 use crate::forwarding::response::output::Output;
-use crate::forwarding::{ApiError, App, Call, Caller, ForwardError};
+use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::response::{self, Response};
 use crate::notes::source::Source;
 
@@ -59,11 +59,6 @@ impl Pages {
         limit: Option<u64>,
     ) -> Result<Self, ApiError> {
         Ok(Source::new(call, caller)?.pages(scan, limit))
-    }
-
-    /// All texts and files of a tenant that `scan` selects, for an administrator.
-    pub fn of_tenant(app: &App, tenant: &TenantRecord, scan: ScanScrolls) -> Self {
-        Source::of_tenant(app, tenant).with_files().pages(scan, None)
     }
 
     /// Leaves out the scrolls whose time is not later than this.

@@ -35,6 +35,8 @@ pub struct Source {
     stale: bool,
     /// The revision as of which pages and batches are read; `None` for the present.
     at: Option<u64>,
+    /// See [`Source::snapshot`].
+    snapshot: Option<u64>,
     /// Whether replies may have the bytes of files.
     files: bool,
     /// See [`Source::in_series`].
@@ -55,13 +57,28 @@ impl Source {
 
     fn at_leader(app: &App, tenant: &str, shard: TenantLocation) -> Self {
         let (app, tenant) = (app.clone(), tenant.to_owned());
-        Self { app, tenant, shard, stale: false, at: None, files: false, series: None }
+        Self {
+            app,
+            tenant,
+            shard,
+            stale: false,
+            at: None,
+            snapshot: None,
+            files: false,
+            series: None,
+        }
     }
 
     /// Returns a copy of this reader that reads at an earlier revision. It always asks the leader,
     /// because other replicas may not have reached that revision.
     pub fn pinned(self, revision: u64) -> Self {
         Self { at: Some(revision), stale: false, series: None, ..self }
+    }
+
+    /// Returns a reader that reads at a revision while the history has the requested versions, and
+    /// otherwise reads the present. So no write can make it fail.
+    pub fn snapshot(self, revision: u64) -> Self {
+        Self { snapshot: Some(revision), ..self }
     }
 
     /// Returns a reader that also reads the bytes of files. Other readers omit files from scans for
@@ -97,14 +114,28 @@ impl Source {
     /// Sends a read to the shard. The second value is the applied index of a stale read.
     pub async fn ask(
         &self,
+        kind: read_request::Kind,
+    ) -> Result<(Option<read_reply::Kind>, Option<u64>), ForwardError> {
+        if self.snapshot.is_some() {
+            match Box::pin(self.ask_at(kind.clone(), self.snapshot)).await {
+                Err(ForwardError::HistoryDropped) => {}
+                answer => return answer,
+            }
+        }
+        self.ask_at(kind, self.at).await
+    }
+
+    async fn ask_at(
+        &self,
         mut kind: read_request::Kind,
+        at: Option<u64>,
     ) -> Result<(Option<read_reply::Kind>, Option<u64>), ForwardError> {
         match &mut kind {
-            read_request::Kind::Scan(scan) => scan.at = self.at,
-            read_request::Kind::Many(many) => many.at = self.at,
-            read_request::Kind::Phexts(list) => list.with_deleted = self.at.is_some(),
+            read_request::Kind::Scan(scan) => scan.at = at,
+            read_request::Kind::Many(many) => many.at = at,
+            read_request::Kind::Phexts(list) => list.with_deleted = at.is_some(),
             // The text of that revision is gone, and the current text must not be returned instead.
-            read_request::Kind::Get(_) if self.at.is_some() => {
+            read_request::Kind::Get(_) if at.is_some() => {
                 return Err(ForwardError::HistoryDropped);
             }
             _ => {}

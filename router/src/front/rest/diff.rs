@@ -36,7 +36,7 @@ pub async fn respond(
     let authors = call.query.get("by").map(|by| authors::key_ids(call, caller, by));
     let authors = authors.transpose()?.unwrap_or_default();
     let at = match call.query.get("at").unwrap_or_default() {
-        // `ranch list --deleted` of 0.8.0 asks for the latest revision in this way.
+        // `ranch export` asks for the latest revision in this way.
         at if limit == 0 && at.parse() == Ok(u64::MAX) => NOW,
         at => past::parse(call, caller, "at", at).await?,
     };

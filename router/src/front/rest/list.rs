@@ -39,7 +39,9 @@ pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<R
         let after = after.map(|coordinate| coordinate.to_key());
         return groups::respond(call, caller, pattern, after.unwrap_or_default()).await;
     }
+    let long = call.query.flag("long")?;
     let scan = ScanScrolls {
+        with_details: long,
         phext: scrolls::phext(call.query)?,
         after: after.map_or_default(|coordinate| coordinate.to_key()).into(),
         pattern: pattern.to_wire(),
@@ -47,7 +49,6 @@ pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<R
         hashes: Some(call.query.flag("hashes")?),
         ..ScanScrolls::default()
     };
-    let long = call.query.flag("long")?;
     let (source, after_ms) = if deleted {
         deleted_since(call, caller).await?
     } else {
@@ -201,7 +202,8 @@ impl Render for JsonList {
 
 const LISTED: &[Reply] = &[text("One coordinate a line, or JSON if requested or with `group`.")
     .or_json::<ListResponse<'_>>()];
-const LONG: Parameter = query("long", FLAG, "Include sizes, revisions and times.");
+const LONG: Parameter =
+    query("long", FLAG, "Include sizes, revisions and times, and with `at` also TTLs.");
 const HASHES: Parameter =
     query("hashes", FLAG, "Also compute the hashes of texts that were appended to.");
 const GROUP: Parameter = query(

@@ -1,7 +1,8 @@
 //! `ranch export` writes all scrolls of a phext to a file, to a folder or to standard output.
 //!
 //! Scrolls are read in pages and batches of JSON with known sizes, so that a response that a proxy
-//! truncated is never mistaken for a complete one.
+//! truncated is never mistaken for a complete one. They are read at one revision, so a concurrent
+//! move loses none.
 
 mod file_names;
 mod folder;
@@ -168,6 +169,8 @@ pub async fn run(args: ExportArgs) -> Result<(), CliError> {
     reader.pattern = Scope::new(args.at.as_deref().unwrap_or_default(), true).pattern();
     if let Some(moment) = &args.as_of {
         reader.as_of = Some(scrolls.revision_at(moment).await?.to_string());
+    } else {
+        reader.begin_snapshot().await?;
     }
     if !args.allow_empty && reader.is_empty().await? {
         check_empty_source(&scrolls, &args.file).await?;
@@ -442,6 +445,8 @@ struct ScrollReader {
     pattern: Pattern,
     /// The revision to read; `None` for the present.
     as_of: Option<String>,
+    /// Whether `as_of` is the start of the export, and not a moment that the user has chosen.
+    is_snapshot: bool,
     /// Scrolls of the current page that are still to be read.
     listed: VecDeque<Entry>,
     /// Coordinate after which the next page begins.
@@ -466,6 +471,7 @@ impl ScrollReader {
             scrolls,
             pattern,
             as_of,
+            is_snapshot: false,
             listed,
             after,
             ended: false,
@@ -476,6 +482,27 @@ impl ScrollReader {
         }
     }
 
+    async fn begin_snapshot(&mut self) -> Result<(), CliError> {
+        match self.scrolls.revision_at(&u64::MAX.to_string()).await {
+            Err(error) if error.is_gone() => {}
+            revision => (self.as_of, self.is_snapshot) = (Some(revision?.to_string()), true),
+        }
+        Ok(())
+    }
+
+    /// Continues with the current scrolls after `last`, because the history lacks a version.
+    fn end_snapshot(&mut self, last: Option<String>) {
+        self.progress.suspend(|| {
+            notice(
+                "the history cannot keep up with the changes, so this export is no snapshot, and \
+                 may lack scrolls that are moved meanwhile",
+            );
+        });
+        self.listed.clear();
+        (self.as_of, self.is_snapshot, self.ended) = (None, false, false);
+        (self.after, self.last) = (last.clone(), last);
+    }
+
     /// Passes all scrolls to `add`, in order. A task reads the next ones meanwhile.
     async fn read_all(
         mut self,
@@ -484,7 +511,7 @@ impl ScrollReader {
         let (progress, (sender, mut receiver)) = (self.progress.clone(), mpsc::channel(1));
         let reading = tokio::spawn(async move {
             while let Ok(place) = sender.reserve().await
-                && let Some(read) = Box::pin(self.next()).await?
+                && let Some(read) = self.next().await?
             {
                 place.send(read);
             }
@@ -505,7 +532,13 @@ impl ScrollReader {
     async fn is_empty(&mut self) -> Result<bool, CliError> {
         while self.listed.is_empty() && !self.ended {
             let (after, as_of) = (self.after.as_deref(), self.as_of.as_deref());
-            let page = self.scrolls.matching_entries(&self.pattern, after, as_of).await?;
+            let page = match self.scrolls.matching_entries(&self.pattern, after, as_of).await {
+                Err(error) if error.is_gone() && self.is_snapshot => {
+                    self.end_snapshot(self.last.clone());
+                    continue;
+                }
+                page => page?,
+            };
             self.listed = page.results.into();
             self.ended = page.next.is_none();
             self.after = page.next;
@@ -515,6 +548,18 @@ impl ScrollReader {
 
     /// The next scrolls; `None` after the last one.
     async fn next(&mut self) -> Result<Option<Vec<Exported>>, CliError> {
+        loop {
+            let last = self.last.clone();
+            match Box::pin(self.next_batch()).await {
+                Err(CliError::Client(error)) if error.is_gone() && self.is_snapshot => {
+                    self.end_snapshot(last);
+                }
+                read => return read,
+            }
+        }
+    }
+
+    async fn next_batch(&mut self) -> Result<Option<Vec<Exported>>, CliError> {
         if self.is_empty().await? {
             return Ok(None);
         }
@@ -539,6 +584,7 @@ impl ScrollReader {
             let scroll = match result {
                 _ if local.is_some() => local,
                 Some(Ok(it)) => Some(Exported::new(at, Payload::new(it.contents, it.attributes))),
+                Some(Err(error)) if error.is_gone() && self.is_snapshot => return Err(error.into()),
                 // Deleted meanwhile.
                 Some(Err(error)) if error.is_not_found() => None,
                 Some(Err(error)) if !error.is_too_large() => return Err(self.cut_error(&entry)),

@@ -63,7 +63,7 @@ impl PhextClient {
         let path = if *pattern == Pattern::ALL { "list".into() } else { resource("list", pattern) };
         let call = self.call(Method::GET, &path, format!("listing {}", self.name()));
         let call = call.with("limit", PAGE).with_some("after", after).with_some("at", as_of);
-        self.http.ask_json(&call).await
+        self.http.ask_json(&call.with_some("long", as_of.map(|_| true))).await
     }
 
     /// Names of the tenant's phexts.

@@ -95,6 +95,15 @@ pub(crate) fn scan(past: &Past<'_>, scan: &ScanScrolls, files: bool) -> Result<R
         if let (Version::Earlier(last), true) = (version, scan.deleted) {
             scroll.modified_ms = past.changes.get(last.until)?.map_or(0, |(_, stamp_ms)| stamp_ms);
             scroll.cause = past.changes.details(last.until)?.map_or(0, |details| details.cause);
+        } else if scan.with_details {
+            scroll.expires_ms = match version {
+                Version::Current(header) => header.expires_ms,
+                Version::Earlier(it) => {
+                    past.changes.details(it.until)?.map_or(0, |end| end.replaced_expires_ms)
+                }
+            };
+            let hash = version.known_hash().map(u128::to_be_bytes);
+            scroll.hash = hash.map_or_default(|hash| Bytes::copy_from_slice(&hash));
         }
         bytes += scroll.media_type.len();
         page.scrolls.push(Scroll { coordinate, ..scroll });

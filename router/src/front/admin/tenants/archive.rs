@@ -8,8 +8,11 @@
 //! will/file-1.named-scrolls.jsonl   the same for one file over 64 MiB
 //! ```
 //!
-//! In a tar, the size of a file precedes its contents, and the tenant may change meanwhile. So each
-//! file is assembled before it is sent: in memory if it is small, otherwise in a temporary file.
+//! The scrolls are those of one revision, so a concurrent move loses none. A page whose versions
+//! leave the history meanwhile is read from the present.
+//!
+//! In a tar, the size of a file precedes its contents. So each file is assembled before it is sent:
+//! in memory if it is small, otherwise in a temporary file.
 //! Memory is limited to about [`IN_MEMORY`].
 
 mod large_file;
@@ -22,7 +25,8 @@ use futures_util::stream;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::delimiters_between;
-use ranch_proto::schema::{GetScroll, PhextInfo, ScanScrolls, Scroll, TenantRecord};
+use ranch_proto::schema::get_version::At;
+use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
 use ranch_proto::sizes::SCROLL_MAX;
 use serde_json::Value;
 
@@ -47,8 +51,9 @@ const NAMED: &str = "named-scrolls.jsonl";
 /// Streams all data of a tenant, even if it is disabled.
 pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let tenant = call.app.tenant(id)?;
-    let mut phext_pages =
-        PhextPages::new(Source::of_tenant(call.app, &tenant), String::new(), None);
+    let source = Source::of_tenant(call.app, &tenant).with_files();
+    let revision = source.resolve(At::Revision(u64::MAX)).await?.unwrap_or(0);
+    let mut phext_pages = PhextPages::new(source.snapshot(revision), String::new(), None);
     let phexts = phext_pages.next().await?;
     super::audit(call, "archive tenant", id);
     let about = {
@@ -86,7 +91,7 @@ struct Archive {
     /// Lines of [`NAMED`] so far.
     named: Spool,
     /// Files of the last phext that get entries of their own, and have not been sent yet.
-    large_files: Vec<GetScroll>,
+    large_files: Vec<LargeFile>,
     large_files_sent: u64,
     step: Step,
 }
@@ -122,7 +127,7 @@ impl Archive {
                     return Ok(Some(piece.into()));
                 }
                 Step::File => {
-                    if let Some(head) = self.begin_large_file().await? {
+                    if let Some(head) = self.begin_large_file()? {
                         return Ok(Some(head.into()));
                     }
                     let Some((name, spool, then)) = self.file().await? else {
@@ -165,18 +170,13 @@ impl Archive {
     }
 
     /// The header of the next large file, if any is left.
-    async fn begin_large_file(&mut self) -> Result<Option<Vec<u8>>, ForwardError> {
-        while let Some(get) = self.large_files.pop() {
-            let source = Source::of_tenant(&self.app, &self.tenant).with_files();
-            if let Some(file) = LargeFile::open(source, get).await? {
-                self.large_files_sent += 1;
-                let name = format!("file-{}.{NAMED}", self.large_files_sent);
-                let head = self.head(&name, file.line_bytes())?;
-                self.step = Step::LargeFile(Box::new(file));
-                return Ok(Some(head));
-            }
-        }
-        Ok(None)
+    fn begin_large_file(&mut self) -> Result<Option<Vec<u8>>, ForwardError> {
+        let Some(file) = self.large_files.pop() else { return Ok(None) };
+        self.large_files_sent += 1;
+        let name = format!("file-{}.{NAMED}", self.large_files_sent);
+        let head = self.head(&name, file.line_bytes())?;
+        self.step = Step::LargeFile(Box::new(file));
+        Ok(Some(head))
     }
 
     /// The next file; `None` if a phext has no file of its own.
@@ -205,8 +205,8 @@ impl Archive {
             for scroll in page.scrolls {
                 match pages::coordinate(&scroll)? {
                     _ if scroll.length > SCROLL_MAX => {
-                        let coordinate = Bytes::copy_from_slice(&scroll.coordinate);
-                        self.large_files.push(GetScroll { phext: phext.to_owned(), coordinate });
+                        let source = self.phext_pages.source.clone();
+                        self.large_files.push(LargeFile::new(source, phext, scroll)?);
                     }
                     Coordinate::Numeric(coordinate) if as_text && scroll.attributes.is_none() => {
                         writer.put(coordinate, scroll.text.unwrap_or_default())?;
@@ -244,8 +244,9 @@ impl Archive {
     }
 
     fn pages(&self, phext: &str, texts: bool) -> Pages {
-        let scan = ScanScrolls { phext: phext.to_owned(), texts, ..ScanScrolls::default() };
-        Pages::of_tenant(&self.app, &self.tenant, scan)
+        let phext = phext.to_owned();
+        let scan = ScanScrolls { phext, texts, with_details: true, ..ScanScrolls::default() };
+        self.phext_pages.source.pages(scan, None)
     }
 
     /// Adds a line to [`NAMED`], with the fields of a write in `batch`.

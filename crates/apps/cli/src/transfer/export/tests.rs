@@ -63,6 +63,18 @@ async fn a_large_scroll_is_read_until_its_size_is_right() {
     assert_eq!(fs::read_to_string(&file).unwrap(), "text");
 }
 
+#[tokio::test]
+async fn a_snapshot_that_leaves_the_history_continues_with_the_present() {
+    const GONE: &str = "HTTP/1.0 410 Gone\r\nconnection: close\r\n\r\ndropped";
+    for answers in [vec![GONE, LIST, TEXT], vec![LIST, GONE, LIST, TEXT]] {
+        let http = test_server::start(answers).await;
+        let mut reader = ScrollReader::new(&PhextClient { http, phext: None, tenant: None });
+        (reader.as_of, reader.is_snapshot) = (Some("7".to_owned()), true);
+        assert_eq!(reader.next().await.unwrap().unwrap().len(), 1);
+        assert!(reader.as_of.is_none() && reader.next().await.unwrap().is_none());
+    }
+}
+
 #[test]
 fn writes_the_same_phext_text_as_phext_writer() {
     let dir = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::{Bytes, BytesMut};
-use ranch_proto::schema::{GetScroll, Scroll};
+use ranch_proto::schema::Scroll;
 use ranch_proto::sizes::parts_of;
 
 use super::line_start;
@@ -29,21 +29,12 @@ pub(super) struct LargeFile {
 }
 
 impl LargeFile {
-    /// The current version of a file; `None` if it has been deleted. Fails if it has become a text,
-    /// so that the client downloads the archive again.
-    pub(super) async fn open(source: Source, get: GetScroll) -> Result<Option<Self>, ForwardError> {
-        let GetScroll { phext, coordinate } = get.clone();
-        let Some(scroll) = source.scroll(get).await?.0 else { return Ok(None) };
-        if !scroll.is_file() {
-            return Err(ForwardError::Unavailable);
-        }
-        let mut scroll = Scroll { coordinate, ..scroll };
-        let start = line_start(&phext, &scroll)? + "\"";
+    /// `scroll` comes from a scan, so it has no bytes.
+    pub(super) fn new(source: Source, phext: &str, scroll: Scroll) -> Result<Self, ForwardError> {
+        let start = line_start(phext, &scroll)? + "\"";
         let line_bytes = (start.len() + LINE_END.len()) as u64 + scroll.length.div_ceil(3) * 4;
-        // The reply has the first part.
-        let parts = u32::from(scroll.text.is_some())..parts_of(scroll.length);
-        let rest = scroll.text.take().map_or_default(BytesMut::from);
-        Ok(Some(Self { source, phext, scroll, start: Some(start), parts, rest, line_bytes }))
+        let (phext, parts, rest) = (phext.to_owned(), 0..parts_of(scroll.length), BytesMut::new());
+        Ok(Self { source, phext, scroll, start: Some(start), parts, rest, line_bytes })
     }
 
     pub(super) fn line_bytes(&self) -> u64 {
