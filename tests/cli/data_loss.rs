@@ -64,6 +64,20 @@ async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
 }
 
 #[tokio::test]
+async fn an_expiring_scroll_still_expires_after_an_export_or_an_archive() {
+    let shell = Shell::start().await;
+    shell.save("large", "hay ".repeat(2_000_000));
+    shell.out("ranch write 1.1.1/1.1.1/1.1.2 a --ttl 1h && ranch write b --ttl 1h < large").await;
+    shell.out("ranch export copy.phext && ranch tenant archive will").await;
+    for file in ["copy.phext", "will.tar"] {
+        shell.out("ranch touch b --ttl 0 && ranch delete 1.1.1/1.1.1/1.1.2").await;
+        shell.out(&format!("ranch import {file} --update")).await;
+        let list = shell.out("ranch list --json").await;
+        assert_eq!(list.matches("ttl_s").count(), 2, "{file}: {list}");
+    }
+}
+
+#[tokio::test]
 async fn an_in_place_restore_archives_what_the_history_cannot_keep() {
     let shell = Shell::start().await;
     let restore = "ranch restore ../backups --tenant will --in-place";

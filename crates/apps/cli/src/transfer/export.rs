@@ -355,6 +355,9 @@ impl Export {
         self.count += 1;
         match (at, payload.source.in_memory()) {
             _ if self.format == Format::Jsonl => jsonl::write_line(at, payload, |it| self.add(it)),
+            _ if payload.ttl_s.is_some() && self.beside.is_some() => {
+                self.write_to_second_file(at, payload)
+            }
             (Coordinate::Numeric(to), Some(text))
                 if self.can_reach(*to) && !self.is_misread(*to, text) =>
             {
@@ -592,7 +595,10 @@ impl ScrollReader {
                 Some(Err(_)) => Box::pin(self.read_large(at, &entry)).await?,
                 None => Box::pin(self.download(at, &entry)).await?,
             };
-            read.extend(scroll);
+            read.extend(scroll.map(|mut scroll| {
+                scroll.payload.ttl_s = entry.ttl_s;
+                scroll
+            }));
             self.last = Some(entry.coordinate);
         }
         Ok(Some(read))

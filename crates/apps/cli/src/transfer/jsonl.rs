@@ -1,5 +1,6 @@
 //! Scrolls as lines of JSON. Exports and archives use them for scrolls that phext text cannot hold:
-//! files, texts at named coordinates, and those that would need gigabytes of delimiters.
+//! files, texts at named coordinates, expiring scrolls, and those that would need gigabytes of
+//! delimiters.
 
 mod long_line;
 
@@ -40,6 +41,7 @@ pub struct Line {
     pub mtime_ms: Option<i64>,
     #[serde(default)]
     pub executable: bool,
+    pub ttl_s: Option<u64>,
 }
 
 /// One scroll, as it is written.
@@ -50,6 +52,8 @@ struct Written<T> {
     mtime_ms: Option<i64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     executable: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_s: Option<u64>,
     #[serde(flatten)]
     contents: T,
 }
@@ -78,7 +82,8 @@ pub fn write_line(
 
 fn encode(at: &Coordinate, of: &Payload, contents: impl Serialize) -> Result<Vec<u8>, CliError> {
     let (mtime_ms, executable) = (of.attributes.mtime_ms, of.attributes.executable == Some(true));
-    let line = serde_json::to_vec(&Written { c: at.to_string(), mtime_ms, executable, contents });
+    let (c, ttl_s) = (at.to_string(), of.ttl_s);
+    let line = serde_json::to_vec(&Written { c, mtime_ms, executable, ttl_s, contents });
     line.map_err(|error| CliError::Output { source: error.into() })
 }
 

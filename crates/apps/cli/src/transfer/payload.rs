@@ -18,11 +18,18 @@ pub struct Payload {
     /// As in [`Contents`].
     pub media_type: Option<String>,
     pub attributes: Attributes,
+    /// Seconds until the scroll expires. Only lines of JSON hold this.
+    pub ttl_s: Option<u64>,
 }
 
 impl Payload {
     pub fn new(contents: Contents, attributes: Attributes) -> Self {
-        Self { source: contents.bytes.into(), media_type: contents.media_type, attributes }
+        Self {
+            source: contents.bytes.into(),
+            media_type: contents.media_type,
+            attributes,
+            ttl_s: None,
+        }
     }
 
     pub fn of_bytes(bytes: impl Into<Bytes>) -> Self {
@@ -41,7 +48,12 @@ impl Payload {
             file.write_all(&piece).map_err(temporary_file_error)?;
         }
         let source = file.rewind().and_then(|()| Source::file(file));
-        Ok(Self { source: source.map_err(temporary_file_error)?, media_type, attributes })
+        Ok(Self {
+            source: source.map_err(temporary_file_error)?,
+            media_type,
+            attributes,
+            ttl_s: None,
+        })
     }
 
     pub fn size(&self) -> u64 {

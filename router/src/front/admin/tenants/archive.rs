@@ -36,6 +36,7 @@ use crate::forwarding::request::spool::{Spool, SpoolReader};
 use crate::forwarding::response::output::Output;
 use crate::forwarding::{ApiError, App, Call, ForwardError};
 use crate::http::response::{self, Response};
+use crate::notes::expiry;
 use crate::notes::pages::{self, Pages};
 use crate::notes::phext_text::Writer;
 use crate::notes::phexts::PhextPages;
@@ -203,12 +204,13 @@ impl Archive {
         loop {
             let page = pages.next().await?;
             for scroll in page.scrolls {
+                let is_plain = scroll.attributes.is_none() && scroll.ttl_ms == 0;
                 match pages::coordinate(&scroll)? {
                     _ if scroll.length > SCROLL_MAX => {
                         let source = self.phext_pages.source.clone();
                         self.large_files.push(LargeFile::new(source, phext, scroll)?);
                     }
-                    Coordinate::Numeric(coordinate) if as_text && scroll.attributes.is_none() => {
+                    Coordinate::Numeric(coordinate) if as_text && is_plain => {
                         writer.put(coordinate, scroll.text.unwrap_or_default())?;
                         while writer.advance(&mut out) {
                             spool.write(std::mem::take(&mut out)).await?;
@@ -282,6 +284,9 @@ fn line_start(phext: &str, scroll: &Scroll) -> Result<String, ForwardError> {
     // Writing to a `String` cannot fail.
     if let Some(mtime_ms) = attributes.mtime_ms {
         let _ = write!(line, r#""mtime_ms":{mtime_ms},"#);
+    }
+    if let Some(ttl_s) = expiry::ttl_s(scroll.ttl_ms) {
+        let _ = write!(line, r#""ttl_s":{ttl_s},"#);
     }
     if attributes.executable() {
         line.push_str(r#""executable":true,"#);

@@ -49,7 +49,7 @@ impl ResumableDownload<'_> {
         let downloaded = Box::pin(transfers.download(download, progress)).await;
         downloaded.map_err(transfer_error(CliError::file("write", &path)))?;
         let (source, complete) = complete(file, &path).map_err(CliError::file("write", &path))?;
-        Ok((Payload { source, media_type, attributes }, complete))
+        Ok((Payload { source, media_type, attributes, ttl_s: None }, complete))
     }
 }
 

@@ -47,7 +47,7 @@ impl LocalFiles {
             source = bytes.clone().into();
         }
         let Metadata { media_type, attributes, .. } = entry.into();
-        let payload = Payload { source, media_type, attributes };
+        let payload = Payload { source, media_type, attributes, ttl_s: None };
         Some(Exported { at: at.clone(), payload, place: Place::InFolder(fingerprint) })
     }
 

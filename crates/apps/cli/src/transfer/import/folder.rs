@@ -59,7 +59,7 @@ impl FolderFile {
             Some(bytes) => (bytes.into(), self.attributes),
             None => read(&self.path).map_err(CliError::file("read", &self.path))?,
         };
-        Ok(Payload { source, media_type: self.media_type.clone(), attributes })
+        Ok(Payload { source, media_type: self.media_type.clone(), attributes, ttl_s: None })
     }
 }
 
@@ -193,7 +193,7 @@ fn check(
             && room.try_update(Relaxed, Relaxed, |room| room.checked_sub(bytes.len())).is_ok()
     };
     let file = file(hashing.finish(), attributes, source.in_memory().filter(is_kept).cloned())?;
-    Ok((file, Totals::of(&Payload { source, media_type, attributes })))
+    Ok((file, Totals::of(&Payload { source, media_type, attributes, ttl_s: None })))
 }
 
 /// Reads a small file into memory, and opens a large one.

@@ -296,6 +296,8 @@ impl<'a> Migration<'a> {
             // has acknowledged.
             let is_stored = !is_one && !is_refused && !policy.dry_run;
             let is_stored = is_stored && !matches!(outcome, Outcome::Unchanged);
+            // It may expire before the check.
+            let is_stored = is_stored && scroll.payload.ttl_s.is_none();
             if matches!(outcome, Outcome::Stored | Outcome::Replaced | Outcome::Same) {
                 let at = &scroll.at;
                 let outdated = record.as_ref().filter(|it| !it.is_unchanged(at, found));

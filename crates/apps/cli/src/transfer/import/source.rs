@@ -397,6 +397,7 @@ fn scroll_of(
     let reason = || format!("{at} needs either `text`, or valid `base64` with a `media_type`");
     let contents = contents.ok_or_else(|| source.not_lines(reason()))?;
     let mut payload = Payload::new(contents, Attributes::stored(line.mtime_ms, line.executable));
+    payload.ttl_s = line.ttl_s.filter(|seconds| *seconds > 0);
     if let Some(file) = file {
         payload.source = file;
     }
@@ -426,7 +427,7 @@ fn payload_of(
         if !(is_marked && may_be_decoded)
             && (may_be_file || payload::is_text(&large).map_err(read_error)?)
         {
-            return Ok(Some(Payload { source: large, media_type: None, attributes }));
+            return Ok(Some(Payload { source: large, media_type: None, attributes, ttl_s: None }));
         }
     }
     if !may_be_decoded {

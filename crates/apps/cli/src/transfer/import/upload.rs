@@ -206,7 +206,8 @@ impl Upload<'_> {
                         it.scroll.payload.contents().map_err(|error| it.failure(error))?;
                     let Attributes { mtime_ms, executable } = it.scroll.payload.attributes;
                     let write = it.op(Action::Write(contents));
-                    Ok(Op { if_rev: it.if_rev, mtime_ms, executable, ..write })
+                    let ttl_s = it.scroll.payload.ttl_s;
+                    Ok(Op { if_rev: it.if_rev, mtime_ms, executable, ttl_s, ..write })
                 };
                 let ops = items.iter().map(op).collect::<Result<Vec<_>, RequestFailure>>()?;
                 let results = self.transfers.client.change_many(&ops, "storing scrolls").await;
@@ -229,7 +230,10 @@ impl Upload<'_> {
         let client = self.transfers.client.in_phext(Some(phext));
         let transfers = Transfers { client, file_max_bytes: self.transfers.file_max_bytes };
         let at = at.to_string();
+        let ttl_s = payload.ttl_s.map(|seconds| seconds.to_string());
+        let ttl = ttl_s.as_deref().map(|seconds| ("ttl_s", seconds));
         let upload = api::Upload {
+            pairs: ttl.as_slice(),
             media_type: payload.media_type.as_deref(),
             attributes: payload.attributes,
             only_if: item.if_rev.map(Precondition::of_revision),
@@ -321,6 +325,7 @@ impl Upload<'_> {
 
     fn has_same_metadata(&self, wanted: &Payload, found: &Metadata) -> bool {
         has_metadata(found, wanted.media_type.as_ref(), wanted.attributes, self.replace)
+            && !(self.replace && wanted.ttl_s.is_some())
     }
 }
 
