@@ -34,6 +34,7 @@ impl PatchTenant {
                     }
                 }
                 Field::InPlace => tenant.in_place.clone_from(&values.in_place),
+                Field::ArchivedRevision => tenant.archived_revision = values.archived_revision,
                 Field::HomeZone => {
                     tenant.home_zone.clone_from(&values.home_zone);
                     // The ring of the zone places the tenant, even if it was moved by hand before.

@@ -45,6 +45,8 @@ pub enum Feature {
     /// A change of access makes scheduled backups due, and reaches restores that have begun.
     /// A recovery ends the lost nodes' admin keys even without machine keys.
     EndedAccess,
+    /// The meta group records the revision of each tenant's last archive.
+    ArchivedRevisions,
     /// The meta group records the id of each backup repository, and whether it is unencrypted.
     RepositoryIds,
     /// A touch of a missing scroll leaves its idempotency key unused.
@@ -165,6 +167,7 @@ impl Feature {
         match self {
             Self::ErasureRights
             | Self::EndedAccess
+            | Self::ArchivedRevisions
             | Self::RepositoryIds
             | Self::RefusedTouches
             | Self::InheritedExpiry

@@ -32,18 +32,15 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
 #[tokio::test]
 async fn a_purge_loses_no_write_that_follows_the_archive() {
     let shell = Shell::start().await;
-    let at_home = |line: &str| format!("export RANCH_CONFIG_DIR=$PWD/config; {line}");
-    assert!(shell.notices("ranch tenant archive will").await.contains("cannot remember"));
-    shell.out(&at_home("ranch tenant archive will && ranch write late oats")).await;
-    shell.fails(&at_home("ranch tenant purge will --yes"), "changed since its last archive").await;
+    shell.out("ranch tenant archive will && ranch write late oats").await;
+    shell.fails("ranch tenant purge will --yes", "changed since its last archive").await;
     shell.fails("ranch write later hay", "disabled").await;
-    shell.out(&at_home("ranch tenant archive will && ranch tenant purge will --yes")).await;
+    shell.out("ranch tenant archive will && ranch tenant purge will --yes").await;
     assert!(shell.file("will.tar").contains("oats"));
 
     let again = "RANCH_KEY=$(ranch tenant add will) && ranch tenant archive will new.tar";
-    shell.out(&at_home(&format!("{again} && ranch write late oats"))).await;
-    shell.out(&at_home("ranch tenant purge will --yes --force")).await;
-    assert_eq!(shell.out("ls config/archives").await, "");
+    shell.out(&format!("{again} && ranch write late oats")).await;
+    shell.out("ranch tenant purge will --yes --force").await;
 }
 
 #[tokio::test]
@@ -57,8 +54,8 @@ async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
         ("export --format jsonl", "mv z 1.1.1/1.1.1/1.1.1 --overwrite", "oats"),
         ("tenant archive will -", "write a barley; ranch delete z --phext later", "barley"),
     ] {
-        let copy =
-            format!("ranch {command} | (head -c 9999; ranch {change} >&2; cat) | tail -c 9999");
+        let reader = format!("head -c 9999; (ranch {change}) < /dev/null >&2; cat");
+        let copy = format!("ranch {command} | ({reader}) | tail -c 9999");
         assert!(shell.out(&copy).await.contains(&format!(r#""text":"{text}""#)), "{command}");
     }
 }

@@ -6,7 +6,6 @@ pub mod keys;
 mod loss;
 mod move_to_shard;
 mod purge;
-mod receipt;
 pub mod scope;
 mod top;
 

@@ -30,7 +30,7 @@ use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
 use ranch_proto::sizes::SCROLL_MAX;
 use serde_json::Value;
 
-use super::{TENANT_ID, show};
+use super::{TENANT_ID, purge, show};
 use crate::describe::{BINARY, Description, reply};
 use crate::forwarding::request::spool::{Spool, SpoolReader};
 use crate::forwarding::response::output::Output;
@@ -64,6 +64,7 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let archive = Archive {
         app: call.app.clone(),
         tenant,
+        revision,
         phext_pages,
         phexts: phexts.into_iter(),
         named: Spool::new(IN_MEMORY),
@@ -86,6 +87,7 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
 struct Archive {
     app: App,
     tenant: TenantRecord,
+    revision: u64,
     phext_pages: PhextPages,
     /// Phexts of the last page that have not been sent yet.
     phexts: std::vec::IntoIter<PhextInfo>,
@@ -164,7 +166,10 @@ impl Archive {
                     self.step = Step::LargeFile(file);
                     return Ok(Some(piece));
                 }
-                Step::End => return Ok(Some(Bytes::from_static(tar::END))),
+                Step::End => {
+                    Box::pin(purge::record_archive(&self.app, &self.tenant, self.revision)).await;
+                    return Ok(Some(Bytes::from_static(tar::END)));
+                }
                 Step::Done => return Ok(None),
             }
         }

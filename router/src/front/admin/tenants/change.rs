@@ -180,6 +180,8 @@ impl Changes {
 }
 
 const PURGE: Parameter = query("purge", FLAG, "Delete the tenant and all its data permanently.");
+const FORCE: Parameter =
+    query("force", FLAG, "Purge the tenant even if it has changed since its last archive.");
 
 pub const PATCH: Description = Description::new(
     "Change the given fields",
@@ -190,7 +192,7 @@ pub const PATCH: Description = Description::new(
 
 pub const DELETE: Description = Description::new(
     "Disable a tenant, or delete it permanently",
-    &[TENANT_ID, PURGE],
+    &[TENANT_ID, PURGE, FORCE],
     &[
         json::<State<'_>>(200, "Disabled, or deleted with `purge`."),
         json::<State<'_>>(202, "The deletion continues in the background."),

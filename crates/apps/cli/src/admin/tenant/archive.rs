@@ -11,7 +11,6 @@ use ranch_platform::plural::counted;
 use serde_json::json;
 
 use super::parse_tenant_id;
-use super::receipt::Receipt;
 use crate::error::{CliError, CommandError};
 use crate::output;
 use crate::transfer::download::Destination;
@@ -71,19 +70,12 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     if let Some(extension) = file_name::other_format(&file, &["tar"]).filter(|_| to.is_file()) {
         return Err(ArchiveError::Extension { id: args.id, path: file, extension }.into());
     }
-    let receipt = Receipt::prepare(&http, &args.id, &archive_call(&args.id).what).await?;
     let has_scrolls = download_with_retries(&http, &args.id, &file, &mut to).await?;
     if !has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
         return Err(ArchiveError::Empty { id: args.id, path: file }.into());
     }
     let bytes = to.bytes();
     to.finish()?;
-    if !receipt.is_some_and(|receipt| receipt.store()) {
-        output::advice(
-            "cannot remember this archive, so a purge will not notice later writes: before a \
-             purge, disable the tenant and archive it again",
-        );
-    }
     if file != Path::new("-") {
         let (id, file) = (&args.id, file.display());
         let text = format!("archived tenant {id} to {file} ({})", output::human_bytes(bytes));
@@ -102,10 +94,6 @@ pub async fn save(http: &Http, id: &str, file: &Path) -> Result<(), CliError> {
     to.finish()
 }
 
-fn archive_call(id: &str) -> Call {
-    Call::get(format!("/api/v2/admin/tenants/{id}/archive"), format!("archiving tenant {id}"))
-}
-
 /// Returns whether the archive has scrolls. `to` is the opened `file`.
 async fn download_with_retries(
     http: &Http,
@@ -113,7 +101,8 @@ async fn download_with_retries(
     file: &Path,
     to: &mut Destination,
 ) -> Result<bool, CliError> {
-    let call = archive_call(id);
+    let path = format!("/api/v2/admin/tenants/{id}/archive");
+    let call = Call::get(path, format!("archiving tenant {id}"));
     let mut attempts = Attempts::new(http, &call);
     loop {
         match download(http, &call, id, to).await {

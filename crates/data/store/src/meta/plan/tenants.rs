@@ -54,6 +54,7 @@ pub(super) fn placed(
         unclaimed: false,
         loss: None,
         in_place: None,
+        archived_revision: None,
         ..tenant
     }
 }
@@ -95,6 +96,7 @@ pub(super) fn set(
         unclaimed: known.unclaimed && !tenant.enabled,
         loss: known.loss,
         in_place: known.in_place.clone(),
+        archived_revision: known.archived_revision,
         ..tenant
     };
     check_restored(&tenant)?;
