@@ -297,7 +297,8 @@ async fn a_benchmark_overwrites_only_its_own_scrolls() {
     let shell = Shell::start().await;
     let bench = "ranch bench --clients 1 --keys 3 --seconds 1 --warmup-seconds 0 --rate 20";
     shell.out(&format!("{bench} --size 9 && {bench} --size 20")).await;
-    shell.out("ranch write 1.1.1/1.1.1/1.1.2 carpentry --phext bench").await;
+    shell.fails(&format!("ranch write todo hay && {bench}"), "such as the phext index").await;
+    shell.out("ranch delete todo && ranch write 1.1.1/1.1.1/1.1.2 carpentry --phext bench").await;
     shell.fails(bench, "which has other data").await;
     assert_eq!(shell.out("ranch read 1.1.1/1.1.1/1.1.2 --phext bench").await, "carpentry");
 }

@@ -118,6 +118,8 @@ async fn commands(router: &HttpsRouter, key: &str) {
     let read = ["read", "1.1.1/1.1.1/1.1.2", "--phext", "notes"];
     let output = router.ranch(key, &https, Some(&ca), &read).await;
     assert_eq!(stdout(&output), "hay,hay,hay,hay,");
+    let empty = ["delete", "1.1.1/1.1.1/1.1.2", "--phext", "notes"];
+    stdout(&router.ranch(key, &https, Some(&ca), &empty).await);
     let bench = ["bench", "--clients", "2", "--seconds", "1", "--keys", "20"];
     stdout(&router.ranch(key, &https, Some(&ca), &bench).await);
     let message = refusal(&router.ranch(key, &https, None, &read).await);

@@ -26,7 +26,6 @@ use ranch_connection::access::{Request, Role};
 use ranch_connection::options::{AdminArgs, parse_secret};
 use ranch_http_client::api::temporary_tenants::TemporaryTenants;
 use ranch_platform::plural::counted;
-use ranch_proto::Coordinate;
 use ranch_proto::api_key::Secret;
 use ranch_terminal::signals::StopSignals;
 use ranch_terminal::{duration, notice};
@@ -101,8 +100,8 @@ pub struct BenchArgs {
     /// Keep the temporary tenants and their scrolls.
     #[arg(long, conflicts_with = "key")]
     keep_tenants: bool,
-    /// API key of the tenant to use, whose phext `bench` is overwritten [default: create a
-    /// temporary tenant with the admin key].
+    /// API key of a tenant that has no other data [default: create a temporary tenant with the
+    /// admin key].
     #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
     key: Option<Secret>,
     /// Comma-separated router addresses to spread the clients over [default: same as --url].
@@ -186,10 +185,11 @@ pub enum BenchError {
     #[error("each tenant needs a client: raise --clients from {clients} to at least {tenants}")]
     TooManyTenants { tenants: u32, clients: u32 },
     #[error(
-        "the benchmark would overwrite the phext bench of this tenant, which has other data, such \
-         as {at}: use another tenant, or a temporary one without --key and RANCH_KEY"
+        "the benchmark would fill the quota and evict the history of this tenant, which has other \
+         data, such as {example}: use an empty tenant, or a temporary one without --key and \
+         RANCH_KEY"
     )]
-    PhextInUse { at: Coordinate },
+    TenantInUse { example: String },
     #[error("{} is shorter than one value: use a larger file, or lower --size", path.display())]
     ShortFile { path: PathBuf },
     #[error("every request failed, most often with: {reason}")]

@@ -109,20 +109,23 @@ pub async fn clients(
     if let Some(key) = &args.key {
         // Reports a wrong key as one error, instead of many failed requests.
         let http = args.admin.url.http(Some(key))?;
-        check_phext(&PhextClient { http, phext: Some(PHEXT.to_owned()), tenant: None }).await?;
+        check_tenant(&PhextClient { http, phext: Some(PHEXT.to_owned()), tenant: None }).await?;
     }
     Ok(clients)
 }
 
-/// Checks that the first scrolls of the phext, if it has any, were written by a benchmark.
-async fn check_phext(scrolls: &PhextClient) -> Result<(), CliError> {
+/// Checks that the tenant has no other phext, and that a benchmark has written the first scrolls.
+async fn check_tenant(scrolls: &PhextClient) -> Result<(), CliError> {
+    if let Some(other) = scrolls.phexts().await?.iter().find(|name| *name != PHEXT) {
+        return Err(BenchError::TenantInUse { example: format!("the phext {other}") }.into());
+    }
     let page = Page { limit: CHECKED_SCROLLS, ..Page::default() };
     let listed = scrolls.list(&Pattern::ALL, &page).await?;
     for at in String::from_utf8_lossy(&listed).lines().flat_map(Coordinate::parse) {
         if let Some(text) = scrolls.read(&at).await?
             && !is_generated(&text)
         {
-            return Err(BenchError::PhextInUse { at }.into());
+            return Err(BenchError::TenantInUse { example: at.to_string() }.into());
         }
     }
     Ok(())
