@@ -38,10 +38,6 @@ impl RequestContext {
         *self.account.lock() = Some((load.clone(), tenant.to_owned()));
     }
 
-    pub fn close_account(&self) {
-        *self.account.lock() = None;
-    }
-
     /// Charges the tenant for work and waiting time in this router.
     pub fn charge(&self, work: Duration, waited: Duration) {
         if let Some((load, tenant)) = &*self.account.lock() {

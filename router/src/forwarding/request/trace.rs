@@ -68,8 +68,6 @@ pub async fn follow(
             && response.body().whole().is_none()
         {
             let is_logged = response.headers().get(CONTENT_TYPE).is_none_or(|name| *name != EVENTS);
-            // A tenant is charged only until its response begins.
-            context.close_account();
             let follow = |pages| follow_pages(Arc::clone(context), record, pages, is_logged);
             response.body_mut().wrap_pieces(follow);
         }
