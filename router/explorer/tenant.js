@@ -165,7 +165,7 @@ export class TenantPage {
 			before = this.#tenant;
 			return {
 				title: `Limits of ${id}`,
-				text: 'An empty field means no limit.',
+				text: 'An empty field means no limit. A lower quota drops earlier versions that no longer fit.',
 				fields: limitFields(before),
 				action: 'Save'
 			};

@@ -63,7 +63,7 @@ async fn only_differences_are_written_and_can_be_undone() {
         ["restore", path(&dir), "--tenant=will", "--in-place", "--include-expiring", "--json"];
     let expected = json!([4, 1_052, 2, 46]);
     assert_eq!(counts(&out(&ranch, &[&restore[..], &["--dry-run"]].concat()).await), expected);
-    out(&ranch, &["tenant", "quota", "will", "1"]).await;
+    out(&ranch, &["tenant", "quota", "will", "1", "--force"]).await;
     assert!(refusal(&run(&ranch, &restore).await).contains("nothing was changed"));
     out(&ranch, &["tenant", "quota", "will", "100"]).await;
     out(&ranch, &["tenant", "disable", "will"]).await;

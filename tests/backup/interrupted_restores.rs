@@ -131,7 +131,7 @@ async fn a_half_restored_tenant_does_not_replace_its_complete_copies() {
     // The quota stops the first attempt before it changes anything.
     let in_place = ["--tenant=ann", "--in-place"];
     let from_first = [&in_place[..], &["--backup", &it.first]].concat();
-    out(&it.ranch, &["tenant", "quota", "ann", "1"]).await;
+    out(&it.ranch, &["tenant", "quota", "ann", "1", "--force"]).await;
     assert!(refusal(&run(&it.ranch, &it.restore(&from_first)).await).contains("quota"));
     out(&it.ranch, &["backup", path(&it.dir), "--prune", "--keep=1"]).await;
     assert!(it.names().await.contains(&it.first), "{GONE}");

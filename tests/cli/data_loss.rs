@@ -84,7 +84,7 @@ async fn an_in_place_restore_archives_what_the_history_cannot_keep() {
     assert!(shell.notices(restore).await.contains("ranch revert"));
     assert_eq!(shell.out("ls").await, "", "the history suffices");
 
-    for limit in ["--quota-mb 1", "--quota-mb none --history 0"] {
+    for limit in ["--quota-mb 1 --force", "--quota-mb none --history 0"] {
         shell.out(&format!("ranch tenant set will {limit} && ranch write big < ../new")).await;
         shell.out("ranch write late oats").await;
         let nowhere = format!("mkdir gone; cd gone; rmdir ../gone; {restore}");

@@ -76,7 +76,8 @@ async fn a_deletion_names_an_undo_only_if_it_works() {
     shell.undo(&shell.notices("ranch delete ride.mp4").await).await;
     assert!(shell.out("ranch usage").await.contains("from the beginning"));
     // The history of this tenant has no room for the file.
-    shell.out("ranch tenant set will --quota-mb 1").await;
+    shell.fails("ranch tenant quota will 1", "has no room for").await;
+    shell.out("ranch tenant set will --quota-mb 1 --force").await;
     let notices = shell.notices("ranch delete ride.mp4").await;
     assert!(!notices.contains("ranch revert"), "{notices}");
     assert!(shell.out("ranch usage").await.contains("from revision"));
