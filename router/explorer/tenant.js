@@ -165,7 +165,7 @@ export class TenantPage {
 			before = this.#tenant;
 			return {
 				title: `Limits of ${id}`,
-				text: 'An empty field means no limit. A lower quota drops earlier versions that no longer fit.',
+				text: 'An empty field means no limit. A lower quota can drop earlier versions.',
 				fields: limitFields(before),
 				action: 'Save'
 			};
