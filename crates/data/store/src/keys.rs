@@ -43,7 +43,7 @@ pub use vectors::{
 };
 
 /// The kind of a row in the state database: the byte after the number of the group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum_macros::FromRepr)]
 #[repr(u8)]
 pub enum Kind {
     /// Applied log id and membership. The key ends after the kind.
@@ -154,55 +154,9 @@ const REST_AT: usize = 5;
 const TEXT_END: u8 = 0x00;
 
 impl Kind {
-    const ALL: [Self; 42] = [
-        Self::Applied,
-        Self::Usage,
-        Self::Phext,
-        Self::Header,
-        Self::Body,
-        Self::BodyPart,
-        Self::Change,
-        Self::Deletion,
-        Self::Version,
-        Self::Journal,
-        Self::AppendedChunk,
-        Self::ExpiryQueue,
-        Self::ExpiryClock,
-        Self::Copy,
-        Self::Vector,
-        Self::VectorOwner,
-        Self::VectorState,
-        Self::Dedup,
-        Self::Idempotent,
-        Self::IdempotentExpiry,
-        Self::Upload,
-        Self::Staged,
-        Self::Job,
-        Self::KeptReadTotals,
-        Self::KeptRead,
-        Self::Clock,
-        Self::ChangesState,
-        Self::Fence,
-        Self::Operation,
-        Self::JobRevisions,
-        Self::LastMark,
-        Self::MoveSources,
-        Self::MetaRecord,
-        Self::MetaEpoch,
-        Self::MetaDedup,
-        Self::Calls,
-        Self::Part,
-        Self::PartCount,
-        Self::Contents,
-        Self::ListedPart,
-        Self::LargeVersion,
-        Self::PartUpload,
-    ];
-
-    /// The kind with this byte; `None` if it is unknown.
-    #[must_use]
-    pub fn from_byte(byte: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|&kind| kind as u8 == byte)
+    /// The kinds of rows that tenants own, in key order.
+    fn of_tenants() -> impl Iterator<Item = Self> {
+        (0..=u8::MAX).filter_map(Self::from_repr).filter(|kind| kind.owner() == Owner::Tenant)
     }
 
     /// The owner of the rows. The match has no wildcard, so that each new kind must choose one.
@@ -271,22 +225,37 @@ fn ended_text(key: &mut Vec<u8>, ended: &str) {
     key.push(TEXT_END);
 }
 
-fn numbered(key: &mut Vec<u8>, group: GroupId, kind: Kind, tenant: &str, number: u64) {
-    start(key, group, kind);
-    ended_text(key, tenant);
-    key.extend_from_slice(&number.to_be_bytes());
-}
-
 fn built(build: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut key = Vec::with_capacity(64);
     build(&mut key);
     key
 }
 
+/// The key of a row that names no tenant after its kind.
+fn of_group(group: GroupId, kind: Kind, rest: &[&[u8]]) -> Vec<u8> {
+    built(|key| {
+        start(key, group, kind);
+        key.extend(rest.iter().copied().flatten());
+    })
+}
+
+/// The key of one of a tenant's rows.
+fn of_tenant(group: GroupId, kind: Kind, tenant: &str, rest: &[&[u8]]) -> Vec<u8> {
+    built(|key| of_tenant_into(key, group, kind, tenant, rest))
+}
+
+fn of_tenant_into(key: &mut Vec<u8>, group: GroupId, kind: Kind, tenant: &str, rest: &[&[u8]]) {
+    start(key, group, kind);
+    ended_text(key, tenant);
+    for part in rest {
+        key.extend_from_slice(part);
+    }
+}
+
 /// Key of a group's applied log id.
 #[must_use]
 pub fn applied(group: GroupId) -> Vec<u8> {
-    built(|key| start(key, group, Kind::Applied))
+    of_group(group, Kind::Applied, &[])
 }
 
 /// Key of a tenant's totals.
@@ -304,39 +273,30 @@ pub fn usage(group: GroupId, tenant: &str) -> Vec<u8> {
 /// Key of a tenant's call counters.
 #[must_use]
 pub fn calls(group: GroupId, tenant: &str) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Calls);
-        text(key, tenant);
-    })
+    of_group(group, Kind::Calls, &[tenant.as_bytes()])
 }
 
 /// Key of a tenant's job.
 #[must_use]
 pub fn job(group: GroupId, tenant: &str) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Job);
-        text(key, tenant);
-    })
+    of_group(group, Kind::Job, &[tenant.as_bytes()])
 }
 
 /// Key of a running operation.
 #[must_use]
 pub fn operation(group: GroupId, tenant: &str, id: &[u8; 16]) -> Vec<u8> {
-    let mut key = idempotent(group, tenant, id);
-    set_kind(&mut key, Kind::Operation);
-    key
+    of_tenant(group, Kind::Operation, tenant, &[id])
 }
 
 /// Key of the revisions of a job, by the last of them.
 #[must_use]
 pub fn job_revisions(group: GroupId, tenant: &str, last: u64) -> Vec<u8> {
-    built(|key| numbered(key, group, Kind::JobRevisions, tenant, last))
+    of_tenant(group, Kind::JobRevisions, tenant, &[&last.to_be_bytes()])
 }
 
 /// Key of a phext's totals.
 pub fn phext_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, phext: &str) {
-    start(key, group, Kind::Phext);
-    ended_text(key, tenant);
+    of_tenant_into(key, group, Kind::Phext, tenant, &[]);
     text(key, phext);
 }
 
@@ -367,34 +327,23 @@ pub fn header(group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) -> V
 }
 
 /// Key of a scroll's text. It differs from the key of the header only in its kind.
-pub fn body_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) {
-    header_into(key, group, tenant, phext, coordinate);
-    set_kind(key, Kind::Body);
-}
-
-/// See [`body_into`].
 #[must_use]
 pub fn body(group: GroupId, tenant: &str, phext: &str, coordinate: &[u8]) -> Vec<u8> {
-    built(|key| body_into(key, group, tenant, phext, coordinate))
+    let mut key = header(group, tenant, phext, coordinate);
+    set_kind(&mut key, Kind::Body);
+    key
 }
 
 /// Key of a part of a text. `scroll` is the key of the scroll's header or body. `since` is the
 /// revision at which the text was first stored in these parts, or 0 if the text was stored before
 /// cluster version 3.
-pub fn body_part_into(key: &mut Vec<u8>, scroll: &[u8], since: u64, part: u32) {
-    key.clear();
-    key.extend_from_slice(scroll);
-    set_kind(key, Kind::BodyPart);
-    if since > 0 {
-        key.extend_from_slice(&since.to_be_bytes());
-    }
-    key.extend_from_slice(&part.to_be_bytes());
-}
-
-/// See [`body_part_into`].
 #[must_use]
 pub fn body_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
-    built(|key| body_part_into(key, scroll, since, part))
+    let since_bytes = since.to_be_bytes();
+    let since: &[u8] = if since > 0 { &since_bytes } else { &[] };
+    let mut key = [scroll, since, &part.to_be_bytes()].concat();
+    set_kind(&mut key, Kind::BodyPart);
+    key
 }
 
 /// Key of a part of an uploaded text. `scroll` is the key of any header or body of the tenant.
@@ -405,7 +354,7 @@ pub fn uploaded_part(scroll: &[u8], since: u64, part: u32) -> Vec<u8> {
     body_part(&[start, &[TEXT_END, TEXT_END]].concat(), since, part)
 }
 
-/// Key of a chunk of the bytes appended to a text. The arguments are as for [`body_part_into`].
+/// Key of a chunk of the bytes appended to a text. The arguments are as for [`body_part`].
 #[must_use]
 pub fn appended_chunk(scroll: &[u8], since: u64, chunk: u32) -> Vec<u8> {
     let mut key = [scroll, &since.to_be_bytes(), &chunk.to_be_bytes()].concat();
@@ -414,7 +363,7 @@ pub fn appended_chunk(scroll: &[u8], since: u64, chunk: u32) -> Vec<u8> {
 }
 
 /// Key of the empty row that takes the place of a text which was too large for the history. The
-/// arguments are as for [`body_part_into`].
+/// arguments are as for [`body_part`].
 #[must_use]
 pub fn dropped_text(scroll: &[u8], since: u64) -> Vec<u8> {
     body_part(scroll, since, u32::MAX)
@@ -422,7 +371,7 @@ pub fn dropped_text(scroll: &[u8], since: u64) -> Vec<u8> {
 
 /// Key of the change that gave a scroll of the tenant this revision.
 pub fn change_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, revision: u64) {
-    numbered(key, group, Kind::Change, tenant, revision);
+    of_tenant_into(key, group, Kind::Change, tenant, &[&revision.to_be_bytes()]);
 }
 
 /// See [`change_into`].
@@ -433,7 +382,7 @@ pub fn change(group: GroupId, tenant: &str, revision: u64) -> Vec<u8> {
 
 /// Key of a page of the tenant's journal.
 pub fn journal_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, page: u64) {
-    numbered(key, group, Kind::Journal, tenant, page);
+    of_tenant_into(key, group, Kind::Journal, tenant, &[&page.to_be_bytes()]);
 }
 
 /// See [`journal_into`].
@@ -445,13 +394,13 @@ pub fn journal(group: GroupId, tenant: &str, page: u64) -> Vec<u8> {
 /// Key of a copied text, by its number within the tenant.
 #[must_use]
 pub fn copy(group: GroupId, tenant: &str, text: u64) -> Vec<u8> {
-    built(|key| numbered(key, group, Kind::Copy, tenant, text))
+    of_tenant(group, Kind::Copy, tenant, &[&text.to_be_bytes()])
 }
 
 /// Key of a deletion, by its number within the tenant.
 #[must_use]
 pub fn deletion(group: GroupId, tenant: &str, number: u64) -> Vec<u8> {
-    built(|key| numbered(key, group, Kind::Deletion, tenant, number))
+    of_tenant(group, Kind::Deletion, tenant, &[&number.to_be_bytes()])
 }
 
 /// Key of an earlier version of a scroll. `scroll` is the key of its header or body.
@@ -471,15 +420,13 @@ pub fn version(scroll: &[u8], revision: u64) -> Vec<u8> {
 /// Key of the row that says which scrolls have change rows.
 #[must_use]
 pub fn changes_state(group: GroupId) -> Vec<u8> {
-    built(|key| start(key, group, Kind::ChangesState))
+    of_group(group, Kind::ChangesState, &[])
 }
 
 /// Key of a scroll's header, from the part of the key after the tenant, as [`scroll_part`] gives
 /// it.
 pub fn header_of_part_into(key: &mut Vec<u8>, group: GroupId, tenant: &str, scroll: &[u8]) {
-    start(key, group, Kind::Header);
-    ended_text(key, tenant);
-    key.extend_from_slice(scroll);
+    of_tenant_into(key, group, Kind::Header, tenant, &[scroll]);
 }
 
 /// Changes the kind of a state key and keeps the rest, for example from header to body.
@@ -497,31 +444,20 @@ pub(crate) fn dedup_kind(group: GroupId) -> Kind {
 /// Key of the request ids of the log entry at `index`.
 #[must_use]
 pub fn dedup(group: GroupId, index: u64) -> Vec<u8> {
-    built(|key| {
-        start(key, group, dedup_kind(group));
-        key.extend_from_slice(&index.to_be_bytes());
-    })
+    of_group(group, dedup_kind(group), &[&index.to_be_bytes()])
 }
 
 /// Key of the result stored for an idempotency key, which is given as its hash.
 #[must_use]
 pub fn idempotent(group: GroupId, tenant: &str, hash: &[u8; 16]) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Idempotent);
-        ended_text(key, tenant);
-        key.extend_from_slice(hash);
-    })
+    of_tenant(group, Kind::Idempotent, tenant, &[hash])
 }
 
 /// Key that orders idempotency keys by their expiry.
 #[must_use]
 pub fn idempotent_expiry(group: GroupId, stamp_ms: u64, tenant: &str, hash: &[u8; 16]) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::IdempotentExpiry);
-        key.extend_from_slice(&stamp_ms.to_be_bytes());
-        ended_text(key, tenant);
-        key.extend_from_slice(hash);
-    })
+    let rest: [&[u8]; 4] = [&stamp_ms.to_be_bytes(), tenant.as_bytes(), &[TEXT_END], hash];
+    of_group(group, Kind::IdempotentExpiry, &rest)
 }
 
 /// Key of the totals of a tenant's kept reads.
@@ -533,10 +469,7 @@ pub fn kept_read_totals(group: GroupId, tenant: &str) -> Vec<u8> {
 /// Key of the text with this revision, which was read in the period that began at `period_ms`.
 #[must_use]
 pub fn kept_read(group: GroupId, tenant: &str, period_ms: u64, revision: u64) -> Vec<u8> {
-    built(|key| {
-        numbered(key, group, Kind::KeptRead, tenant, period_ms);
-        key.extend_from_slice(&revision.to_be_bytes());
-    })
+    of_tenant(group, Kind::KeptRead, tenant, &[&period_ms.to_be_bytes(), &revision.to_be_bytes()])
 }
 
 /// Key of a tenant's [`Kind::LastMark`], given the lower bound of that kind.
@@ -547,42 +480,29 @@ pub(crate) fn last_mark(prefix: &[u8], reason: u8, tenant: &[u8]) -> Vec<u8> {
 /// Key of a shard's clock.
 #[must_use]
 pub fn clock(group: GroupId) -> Vec<u8> {
-    built(|key| start(key, group, Kind::Clock))
+    of_group(group, Kind::Clock, &[])
 }
 
 /// Key of an upload in progress.
 #[must_use]
 pub fn upload(group: GroupId, tenant: &str, upload: &[u8; 16]) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Upload);
-        ended_text(key, tenant);
-        key.extend_from_slice(upload);
-    })
+    of_tenant(group, Kind::Upload, tenant, &[upload])
 }
 
 /// Key of a part of an upload.
 #[must_use]
 pub fn staged(group: GroupId, tenant: &str, upload: &[u8; 16], part: u32) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Staged);
-        ended_text(key, tenant);
-        key.extend_from_slice(upload);
-        key.extend_from_slice(&part.to_be_bytes());
-    })
+    of_tenant(group, Kind::Staged, tenant, &[upload, &part.to_be_bytes()])
 }
 
 /// Key of a directory record, by its type and its id within the type.
 #[must_use]
 pub fn meta_record(record_type: u8, id: &[u8]) -> Vec<u8> {
-    built(|key| {
-        start(key, GroupId::META, Kind::MetaRecord);
-        key.push(record_type);
-        key.extend_from_slice(id);
-    })
+    of_group(GroupId::META, Kind::MetaRecord, &[&[record_type], id])
 }
 
 /// Key of the directory's epoch.
 #[must_use]
 pub fn meta_epoch() -> Vec<u8> {
-    built(|key| start(key, GroupId::META, Kind::MetaEpoch))
+    of_group(GroupId::META, Kind::MetaEpoch, &[])
 }

@@ -2,9 +2,7 @@
 
 use ranch_proto::ids::GroupId;
 
-use super::{
-    KIND_AT, Kind, Owner, TEXT_END, built, change, deletion, ended_text, start, text, version,
-};
+use super::{KIND_AT, Kind, Owner, TEXT_END, change, deletion, of_group, of_tenant, version};
 
 /// Inclusive lower and exclusive upper bound of a range of state keys.
 pub type Bounds = (Vec<u8>, Vec<u8>);
@@ -71,7 +69,7 @@ pub fn noted_key(note: &[u8]) -> &[u8] {
 /// All rows of one kind in a group.
 #[must_use]
 pub fn kind_bounds(group: GroupId, kind: Kind) -> Bounds {
-    let low = built(|key| start(key, group, kind));
+    let low = of_group(group, kind, &[]);
     let mut high = low.clone();
     high[KIND_AT] += 1;
     (low, high)
@@ -85,11 +83,7 @@ pub fn phext_bounds(kind: Kind, group: GroupId, tenant: &str, phext: &str) -> Bo
         matches!(kind, Kind::Header | Kind::Body | Kind::BodyPart),
         "keys of kind {kind:?} contain no phext"
     );
-    let low = built(|key| {
-        start(key, group, kind);
-        ended_text(key, tenant);
-        ended_text(key, phext);
-    });
+    let low = of_tenant(group, kind, tenant, &[phext.as_bytes(), &[TEXT_END]]);
     let high = past_text(&low);
     (low, high)
 }
@@ -99,18 +93,12 @@ pub fn phext_bounds(kind: Kind, group: GroupId, tenant: &str, phext: &str) -> Bo
 pub fn tenant_bounds(kind: Kind, group: GroupId, tenant: &str) -> Bounds {
     // These keys end with the tenant's id, without a NUL.
     if matches!(kind, Kind::Usage | Kind::Calls) {
-        let low = built(|key| {
-            start(key, group, kind);
-            text(key, tenant);
-        });
+        let low = of_group(group, kind, &[tenant.as_bytes()]);
         let high = [low.as_slice(), &[TEXT_END]].concat();
         return (low, high);
     }
     debug_assert!(kind.owner() == Owner::Tenant, "rows of kind {kind:?} are not owned by tenants");
-    let low = built(|key| {
-        start(key, group, kind);
-        ended_text(key, tenant);
-    });
+    let low = of_tenant(group, kind, tenant, &[]);
     let high = past_text(&low);
     (low, high)
 }
@@ -127,8 +115,7 @@ pub fn scroll_rows(first: &[u8], last: &[u8]) -> [Bounds; 2] {
 
 /// All rows that a tenant owns in a group, one range for each kind.
 pub fn tenant_rows(group: GroupId, tenant: &str) -> impl Iterator<Item = Bounds> {
-    let kinds = Kind::ALL.into_iter().filter(|kind| kind.owner() == Owner::Tenant);
-    kinds.map(move |kind| tenant_bounds(kind, group, tenant))
+    Kind::of_tenants().map(move |kind| tenant_bounds(kind, group, tenant))
 }
 
 /// Exclusive upper bound of the keys that begin with `prefix`. The prefix must end with
@@ -144,12 +131,7 @@ fn past_text(prefix: &[u8]) -> Vec<u8> {
 /// The expiry rows of idempotency keys that expire before `stamp_ms`.
 #[must_use]
 pub fn idempotent_expiry_bounds(group: GroupId, stamp_ms: u64) -> Bounds {
-    let at = |stamp_ms: u64| {
-        built(|key| {
-            start(key, group, Kind::IdempotentExpiry);
-            key.extend_from_slice(&stamp_ms.to_be_bytes());
-        })
-    };
+    let at = |stamp_ms: u64| of_group(group, Kind::IdempotentExpiry, &[&stamp_ms.to_be_bytes()]);
     (at(0), at(stamp_ms))
 }
 

@@ -5,8 +5,8 @@
 
 use ranch_proto::ids::GroupId;
 
-use super::read::{ended_text as read_ended_text, read_head};
-use super::{Bounds, KIND_AT, KeyError, Kind, Owner, REST_AT, TEXT_END, built, ended_text, start};
+use super::read::{ended_text, read_head};
+use super::{Bounds, KIND_AT, KeyError, Kind, Owner, REST_AT, TEXT_END, of_tenant};
 
 /// Builds the keys of one tenant.
 #[derive(Clone, Copy, Debug)]
@@ -20,16 +20,12 @@ impl<'a> ContentsKeys<'a> {
     pub fn split(key: &'a [u8]) -> Result<(Self, &'a [u8]), KeyError> {
         let (group, _) = read_head(key)?;
         let mut rest = &key[REST_AT..];
-        let tenant = read_ended_text(&mut rest, "tenant")?;
+        let tenant = ended_text(&mut rest, "tenant")?;
         Ok((Self { group, tenant }, rest))
     }
 
     fn key(self, kind: Kind, rest: &[&[u8]]) -> Vec<u8> {
-        built(|key| {
-            start(key, self.group, kind);
-            ended_text(key, self.tenant);
-            key.extend(rest.iter().copied().flatten());
-        })
+        of_tenant(self.group, kind, self.tenant, rest)
     }
 
     /// Key of the header of a scroll, from its phext and coordinate as they are in keys.
@@ -113,7 +109,7 @@ pub fn counted_part(count: &[u8]) -> Option<Vec<u8>> {
 /// A position at or before a key without its group, which reveals neither a path nor a part. It may
 /// be stored where an erasure does not reach.
 pub fn anonymous_position(key: &[u8]) -> &[u8] {
-    let kind = key.first().copied().and_then(Kind::from_byte);
+    let kind = key.first().copied().and_then(Kind::from_repr);
     let tenant_end = key.iter().position(|&byte| byte == TEXT_END).map_or(1, |at| at + 1);
     let length = match kind {
         Some(Kind::Part) => tenant_end + 2,

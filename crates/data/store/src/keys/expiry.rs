@@ -3,7 +3,7 @@
 use ranch_proto::ids::GroupId;
 
 use super::read::{ended_text, number, rest};
-use super::{Bounds, KeyError, Kind, ScrollKey, built, numbered, tenant_bounds};
+use super::{Bounds, KeyError, Kind, ScrollKey, TEXT_END, of_tenant, tenant_bounds};
 
 /// Key of the clock by which the scrolls of a tenant expire.
 #[must_use]
@@ -20,17 +20,15 @@ pub fn read_expiry_clock(key: &[u8]) -> Result<&str, KeyError> {
 /// Key that places a scroll in the expiry queue of its tenant.
 #[must_use]
 pub fn expiry_queue(scroll: ScrollKey<'_>, expires_ms: u64) -> Vec<u8> {
-    built(|key| {
-        numbered(key, scroll.group, Kind::ExpiryQueue, scroll.tenant, expires_ms);
-        super::ended_text(key, scroll.phext);
-        key.extend_from_slice(scroll.coordinate);
-    })
+    let rest: [&[u8]; 4] =
+        [&expires_ms.to_be_bytes(), scroll.phext.as_bytes(), &[TEXT_END], scroll.coordinate];
+    of_tenant(scroll.group, Kind::ExpiryQueue, scroll.tenant, &rest)
 }
 
 /// The part of a tenant's expiry queue that starts at the deadline `expires_ms`.
 #[must_use]
 pub fn expiry_queue_from(group: GroupId, tenant: &str, expires_ms: u64) -> Bounds {
-    let low = built(|key| numbered(key, group, Kind::ExpiryQueue, tenant, expires_ms));
+    let low = of_tenant(group, Kind::ExpiryQueue, tenant, &[&expires_ms.to_be_bytes()]);
     (low, tenant_bounds(Kind::ExpiryQueue, group, tenant).1)
 }
 

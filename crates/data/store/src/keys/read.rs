@@ -22,7 +22,7 @@ pub struct ScrollKey<'a> {
 pub fn read_head(key: &[u8]) -> Result<(GroupId, Kind), KeyError> {
     let group = key.first_chunk().ok_or(KeyError::Truncated { part: "shard" })?;
     let &found = key.get(KIND_AT).ok_or(KeyError::Truncated { part: "kind" })?;
-    let kind = Kind::from_byte(found).ok_or(KeyError::Kind { expected: "a known one", found })?;
+    let kind = Kind::from_repr(found).ok_or(KeyError::Kind { expected: "a known one", found })?;
     Ok((GroupId(u32::from_be_bytes(*group)), kind))
 }
 

@@ -2,7 +2,7 @@
 
 use ranch_proto::ids::GroupId;
 
-use super::{Bounds, KIND_AT, Kind, Owner, REST_AT, TEXT_END, built, start, tenant_bounds, text};
+use super::{Bounds, KIND_AT, Kind, Owner, REST_AT, TEXT_END, of_group, tenant_bounds};
 
 /// How the rows of a kind are transferred when their tenant moves to another shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,24 +29,18 @@ impl Kind {
 
 /// Key of a tenant's fence.
 pub fn fence(group: GroupId, tenant: &str) -> Vec<u8> {
-    built(|key| {
-        start(key, group, Kind::Fence);
-        text(key, tenant);
-    })
+    of_group(group, Kind::Fence, &[tenant.as_bytes()])
 }
 
 /// The kind of a state key and the id of its tenant; `None` for a row of the group.
 pub fn tenant_of(key: &[u8]) -> Option<(Kind, &[u8])> {
-    let kind = Kind::from_byte(*key.get(KIND_AT)?).filter(|kind| kind.owner() == Owner::Tenant)?;
+    let kind = Kind::from_repr(*key.get(KIND_AT)?).filter(|kind| kind.owner() == Owner::Tenant)?;
     Some((kind, key[REST_AT..].split(|&byte| byte == TEXT_END).next()?))
 }
 
 /// The ranges of all rows that a tenant owns, in key order.
 pub fn tenant_ranges(group: GroupId, tenant: &str) -> Vec<(Kind, Bounds)> {
-    let kinds = Kind::ALL.into_iter().filter(|kind| kind.owner() == Owner::Tenant);
-    let mut ranges: Vec<_> = kinds.map(|kind| (kind, tenant_bounds(kind, group, tenant))).collect();
-    ranges.sort_unstable_by_key(|(kind, _)| *kind as u8);
-    ranges
+    Kind::of_tenants().map(|kind| (kind, tenant_bounds(kind, group, tenant))).collect()
 }
 
 /// The part of a state key that is the same in all shards.

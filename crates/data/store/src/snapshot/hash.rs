@@ -264,6 +264,6 @@ impl KindHash {
     /// The name of a kind of rows, or its byte if this version does not know it.
     #[must_use]
     pub fn name(kind: u8) -> String {
-        Kind::from_byte(kind).map_or_else(|| format!("{kind:#04x}"), |kind| format!("{kind:?}"))
+        Kind::from_repr(kind).map_or_else(|| format!("{kind:#04x}"), |kind| format!("{kind:?}"))
     }
 }

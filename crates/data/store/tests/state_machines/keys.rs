@@ -145,13 +145,6 @@ fn builders_replace_what_the_buffer_held() {
     let mut key = b"left over".to_vec();
     keys::header_into(&mut key, SHARD, "a", "p", b"c");
     assert_eq!(key, keys::header(SHARD, "a", "p", b"c"));
-    keys::body_into(&mut key, SHARD, "a", "p", b"c");
-    assert_eq!(key, keys::body(SHARD, "a", "p", b"c"));
-    keys::set_kind(&mut key, Kind::Header);
-    assert_eq!(key, keys::header(SHARD, "a", "p", b"c"));
-    let body = keys::body(SHARD, "a", "p", b"c");
-    keys::body_part_into(&mut key, &body, 0, 7);
-    assert_eq!(key, keys::body_part(&keys::header(SHARD, "a", "p", b"c"), 0, 7));
     keys::usage_into(&mut key, SHARD, "a");
     assert_eq!(key, keys::usage(SHARD, "a"));
     keys::phext_into(&mut key, SHARD, "a", "p");
