@@ -1,11 +1,12 @@
 //! A replay of appends with their texts takes little work for each page, however long the scrolls
 //! have become.
 
-use ranch_proto::schema::{ChangesReply, ListChanges, Op, ShardEntry};
+use ranch_proto::schema::{ChangesReply, ListChanges};
 use ranch_proto::sizes::PIECE_BYTES;
 use ranch_proto::versions::Feature;
 
 use crate::changes::{PLACES, all_changes};
+use crate::costs::apply_all;
 use crate::support::*;
 use crate::text_rows::with_bytes_read;
 
@@ -18,19 +19,13 @@ fn first_page(replica: &Replica) -> (ChangesReply, u64) {
     with_bytes_read(|| replica.reader().changes(TENANT, &replay(), false).unwrap())
 }
 
-fn apply_all(replica: &mut Replica, ops: &[Op]) {
-    for some in ops.chunks(100) {
-        replica.run(1_000, command(some.to_vec()));
-    }
-}
-
 #[test]
 fn a_page_follows_the_appends_to_each_scroll_once() {
     const APPENDS: usize = 3_000;
     let mut replica = Replica::new();
     let letters = ["a", "b"];
     let ops: Vec<_> = (0..APPENDS).map(|n| append(PLACES[n % 2], letters[n % 2])).collect();
-    apply_all(&mut replica, &ops);
+    apply_all(&mut replica, ops);
     // The text of one scroll now belongs to an earlier version, and the other scroll's text is in
     // parts.
     replica.op(write(PLACES[0], "other"));
@@ -52,8 +47,7 @@ fn a_page_loads_a_limited_number_of_long_texts_for_short_versions() {
         (0..SCROLLS).map(|n| append(&format!("log/{n}"), text)).collect()
     };
     for op in to_all("first").into_iter().chain(to_all(&"x".repeat(500_000))) {
-        let version = Feature::KeptPrefixes.since() - 1;
-        replica.apply(&[ShardEntry { version, ..entry(1_000, vec![command(vec![op])]) }]);
+        replica.run_at(Feature::KeptPrefixes.since() - 1, 1_000, command(vec![op]));
     }
     let (page, bytes) = first_page(&replica);
     assert!(bytes < 25 << 20, "{bytes}");

@@ -6,9 +6,9 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::{Command, CommandKind};
-use ranch_store::keys::{self, Kind};
+use ranch_store::keys::{self};
 
-use crate::support::{GROUP, Replica, TENANT, entry, write};
+use crate::support::{Replica, TENANT, entry, write};
 
 const NOON: u64 = 20_000 * DAY_MS + DAY_MS / 2;
 
@@ -36,13 +36,13 @@ fn calls_are_counted_by_tenant_method_and_day() {
     let second = report(&[(TENANT, CallMethod::Insert, 3)]);
     let answers = replica.apply(&[entry(NOON, vec![first, second])]);
     assert!(answers[0].iter().all(|answer| answer.results.is_empty()));
-    let usage = replica.reader().usage(TENANT).unwrap();
+    let usage = replica.usage();
     assert_eq!((usage.calls_today, usage.calls_day, usage.last_active_ms), (5, 20_000, NOON));
     assert_eq!(replica.reader().usage("ann").unwrap().calls_today, 7);
 
     let tomorrow = NOON + DAY_MS;
     replica.run(tomorrow, report(&[(TENANT, CallMethod::Select, 1)]));
-    let usage = replica.reader().usage(TENANT).unwrap();
+    let usage = replica.usage();
     assert_eq!((usage.calls_today, usage.calls_day, usage.last_active_ms), (1, 20_001, tomorrow));
     let counts: Vec<_> = usage.calls.iter().map(|calls| (calls.method(), calls.count)).collect();
     assert_eq!(counts, [(CallMethod::Select, 3), (CallMethod::Insert, 3)]);
@@ -54,10 +54,10 @@ fn calls_do_not_affect_revisions_and_survive_a_restart() {
     assert_eq!(replica.op(write("1.1.1/1.1.1/1.1.1", "x")).revision, 1);
     replica.run(NOON, report(&[(TENANT, CallMethod::Insert, 1)]));
     assert_eq!(replica.op(write("1.1.1/1.1.1/1.1.1", "y")).revision, 2);
-    let before = replica.reader().usage(TENANT).unwrap();
+    let before = replica.usage();
     assert_eq!((before.scrolls, before.storage_bytes, before.calls_today), (1, 65, 1));
     replica.reopen();
-    assert_eq!(replica.reader().usage(TENANT).unwrap(), before);
+    assert_eq!(replica.usage(), before);
 }
 
 #[test]
@@ -89,12 +89,4 @@ fn usage_pages_have_every_tenant_once() {
     }
     assert_eq!(seen, ["ann", "bob", "bob-2", TENANT, "zoe"]);
     assert!(page(&replica, "zoe", 0).tenants.is_empty());
-}
-
-#[test]
-fn key_bounds_of_a_tenant_cover_only_its_calls() {
-    let (low, high) = keys::tenant_bounds(Kind::Calls, GROUP, "bob");
-    let own = keys::calls(GROUP, "bob");
-    assert!(low <= own && own < high);
-    assert!(keys::calls(GROUP, "bob-2") >= high && keys::calls(GROUP, "bo") < low);
 }

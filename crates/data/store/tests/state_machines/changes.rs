@@ -251,16 +251,13 @@ proptest! {
 
     #[test]
     fn changes_and_versions_equal_a_replay(entries in any_entries(), size in 2..6_usize) {
-        let (mut one_by_one, mut together) = (Replica::new(), Replica::new());
+        let (mut one_by_one, together) = (Replica::new(), Replica::after(&entries, size));
         let mut log = Log::default();
         for entry in &entries {
             let answers = one_by_one.apply(std::slice::from_ref(entry)).remove(0);
             for (command, answer) in entry.commands.iter().zip(&answers) {
                 log.record(entry.stamp_ms, command, answer);
             }
-        }
-        for some in entries.chunks(size) {
-            together.apply(some);
         }
         prop_assert_eq!(one_by_one.rows(), together.rows());
         check(&together, &log);
@@ -283,12 +280,9 @@ fn the_history_drops_the_oldest_versions_beyond_its_budget() {
         .collect();
     let mut rows = Vec::new();
     for size in [1, 7, 300] {
-        let mut replica = Replica::new();
-        for some in entries.chunks(size) {
-            replica.apply(some);
-        }
+        let replica = Replica::after(&entries, size);
         rows.push(replica.rows());
-        let kept = replica.reader().usage(TENANT).unwrap().history_bytes;
+        let kept = replica.usage().history_bytes;
         assert!((BUDGET - 3 * EACH..=BUDGET).contains(&kept), "{kept}");
         assert_eq!(replica.reader().history_bytes(), kept);
         let place = Bytes::from(key(PLACES[0]));
@@ -302,44 +296,6 @@ fn the_history_drops_the_oldest_versions_beyond_its_budget() {
         assert_eq!(latest.iter().map(|c| c.revision).collect::<Vec<_>>(), [298, 299, 300]);
     }
     assert!(rows.iter().all(|other| *other == rows[0]));
-}
-
-/// On a full disk, deletions must free space.
-#[test]
-fn a_deletion_drops_the_history_if_a_disk_is_full() {
-    let mut replica = Replica::new();
-    for n in 0..1_000 {
-        replica.op(write(PLACES[0], &n.to_string()));
-    }
-    replica.op(delete(PLACES[0]));
-    replica.op(write(PLACES[1], "x"));
-    assert!(replica.reader().history_bytes() > 1_000 * VERSION_COST);
-    replica.run(9_000, command(vec![delete(PLACES[1])]).dropping_history());
-    assert_eq!(replica.reader().history_bytes(), 0);
-    assert!(version(&replica, &Bytes::from(key(PLACES[1])), At::Revision(1_002), 0).dropped);
-}
-
-#[test]
-fn large_versions_leave_no_parts_behind() {
-    let mut replica = Replica::new();
-    let large = |letter: &str, parts: usize| letter.repeat(parts * PIECE_BYTES + 7);
-    let place = Bytes::from(key(PLACES[0]));
-    replica.run(1, within(1 << 40, vec![write(PLACES[1], "x")]));
-    let before = replica.rows().pairs - replica.next;
-    let texts = [large("a", 2), format!("{}!", large("a", 2)), large("b", 1), "c".to_owned()];
-    replica.run(2, within(1 << 40, vec![write(PLACES[0], &texts[0])]));
-    replica.run(3, within(1 << 40, vec![append(PLACES[0], "!")]));
-    replica.run(4, within(1 << 40, vec![write(PLACES[0], &texts[2])]));
-    replica.run(5, within(1 << 40, vec![write(PLACES[0], &texts[3])]));
-    for (revision, text) in (2..).zip(&texts) {
-        assert!(text_at(&replica, &place, At::Revision(revision)).as_ref() == Some(text));
-    }
-    // With this quota the history keeps nothing.
-    replica.run(6, within(50, vec![delete(PLACES[0])]));
-    assert!(version(&replica, &place, At::Revision(5), 0).dropped);
-    assert_eq!(replica.reader().usage(TENANT).unwrap().history_bytes, 0);
-    // Only the deletion row is new.
-    assert_eq!(replica.rows().pairs - replica.next, before + 1);
 }
 
 #[test]

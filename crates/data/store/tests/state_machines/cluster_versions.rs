@@ -30,11 +30,11 @@ fn the_version_is_raised_once_all_nodes_support_it() {
     assert!(reason.contains("node 2 (node2)") && reason.contains("upgrade it"), "{reason}");
     assert!(!meta.feed.version().allows(Feature::JoinTokens));
     meta.run(upgraded(2));
-    assert_eq!(meta.run(raise()).status(), MetaStatus::MetaOk);
+    meta.accepted(raise());
     assert_eq!(meta.directory().version(), FORMATS.max);
     assert!(meta.feed.version().allows(Feature::JoinTokens));
     let epoch = meta.directory().epoch;
-    assert_eq!(meta.run(Action::RaiseVersion(RaiseVersion { to: 1 })).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::RaiseVersion(RaiseVersion { to: 1 }));
     assert_eq!((meta.directory().version(), meta.directory().epoch), (FORMATS.max, epoch));
     meta.reopen();
     assert_eq!(meta.feed.version().get(), FORMATS.max);

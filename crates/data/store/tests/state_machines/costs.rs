@@ -9,8 +9,8 @@ use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{
-    Change, ListChanges, MeasurePhext, MeasureProgress, Op, PhextSize, ReadRequest, ScanScrolls,
-    ScopeRule, read_reply, read_request,
+    Change, ListChanges, MeasurePhext, MeasureProgress, Op, PhextSize, ScanScrolls, read_reply,
+    read_request,
 };
 use rocksdb::perf::PerfMetric;
 
@@ -46,20 +46,13 @@ pub fn numbers() -> impl FnMut(u64) -> u64 {
     }
 }
 
-pub fn ask(replica: &Replica, scope: &[&str], kind: read_request::Kind) -> read_reply::Kind {
-    let rule = |pattern: &&str| ScopeRule { pattern: (*pattern).into(), ..ScopeRule::default() };
-    let (tenant, scope) = (TENANT.to_owned(), scope.iter().map(rule).collect());
-    let request = ReadRequest { tenant, scope, kind: Some(kind), ..ReadRequest::default() };
-    replica.reader().read(&request).unwrap().kind.unwrap()
-}
-
-fn request(subject: Subject, prefix: &[u32]) -> MeasurePhext {
+fn measuring(subject: Subject, prefix: &[u32]) -> MeasurePhext {
     let (phext, subject) = (PHEXT.to_owned(), subject.into());
     MeasurePhext { phext, subject, prefix: prefix.to_vec(), progress: None }
 }
 
 fn measure(replica: &Replica, scope: &[&str], request: MeasurePhext) -> PhextSize {
-    let reply = ask(replica, scope, read_request::Kind::Measure(request));
+    let reply = replica.answer_within(scope, read_request::Kind::Measure(request));
     let read_reply::Kind::Size(size) = reply else { panic!("{reply:?}") };
     size
 }
@@ -96,7 +89,7 @@ fn assert_sizes(replica: &Replica) {
         for prefix in [&[][..], &[2], &[1, 1, 1, 1, 1, 1, 1, 2], &[9]] {
             let mut below = scrolls.clone();
             below.retain(|(at, _)| at.numeric().is_some_and(|at| at.starts_with(prefix)));
-            let size = measure(replica, scope, request(Subject::Numeric, prefix));
+            let size = measure(replica, scope, measuring(Subject::Numeric, prefix));
             let expected = sum(&below);
             let expected = (expected.scrolls, expected.text_bytes);
             assert_eq!((size.scrolls, size.bytes), expected, "{scope:?} {prefix:?}");
@@ -143,7 +136,7 @@ fn a_size_after_a_write_takes_little_work_at_any_size() {
         replica.op(write("notes/todo", "named"));
         let both = |replica: &Replica| {
             for subject in [Subject::Text, Subject::Numeric] {
-                assert!(measure(replica, &[], request(subject, &[])).scrolls >= scrolls.into());
+                assert!(measure(replica, &[], measuring(subject, &[])).scrolls >= scrolls.into());
             }
         };
         both(&replica);
@@ -161,7 +154,7 @@ fn the_first_size_of_long_sections_skips_most_scrolls() {
     let place = |number: u32| format!("1.1.1/1.1.1/1.{}.{}", number / 500 + 1, number % 500 + 1);
     apply_all(&mut replica, (0..5_000).map(|number| write(&place(number), "text")));
     let all = work(|| drop(scan(&replica, &[])));
-    let first = |subject| work(|| drop(measure(&replica, &[], request(subject, &[]))));
+    let first = |subject| work(|| drop(measure(&replica, &[], measuring(subject, &[]))));
     let (text, numeric) = (first(Subject::Text), first(Subject::Numeric));
     assert!(text < all / 20 && numeric < 1_000, "{text} and {numeric} of {all}");
 }
@@ -170,7 +163,7 @@ fn the_first_size_of_long_sections_skips_most_scrolls() {
 fn the_version_changes_with_the_phext_and_the_scope_but_not_with_other_phexts() {
     let mut replica = Replica::new();
     let version = |replica: &Replica, scope: &[&str]| {
-        measure(replica, scope, request(Subject::Version, &[])).version
+        measure(replica, scope, measuring(Subject::Version, &[])).version
     };
     assert!(version(&replica, &[]).is_empty());
     let mut seen = Vec::new();
@@ -236,7 +229,7 @@ fn a_time_finds_the_versions_after_a_clock_that_was_ahead() {
 fn changes(replica: &Replica, scope: &[&str], mut list: ListChanges) -> Vec<Change> {
     let mut changes = Vec::new();
     loop {
-        let reply = ask(replica, scope, read_request::Kind::Changes(list.clone()));
+        let reply = replica.answer_within(scope, read_request::Kind::Changes(list.clone()));
         let read_reply::Kind::Changes(mut page) = reply else { panic!("{reply:?}") };
         assert!(!page.too_old);
         changes.append(&mut page.changes);
@@ -307,7 +300,7 @@ fn latest(replica: &Replica, scope: &[&str], mut list: ListChanges, count: usize
     let mut found = Vec::new();
     list.latest_until = u64::MAX;
     while list.latest_until > 0 && found.len() < count {
-        let reply = ask(replica, scope, read_request::Kind::Changes(list.clone()));
+        let reply = replica.answer_within(scope, read_request::Kind::Changes(list.clone()));
         let read_reply::Kind::Changes(page) = reply else { panic!("{reply:?}") };
         found.splice(..0, page.changes.iter().map(|change| change.revision));
         list.latest_until = page.omitted_until;

@@ -4,7 +4,7 @@ use prost::Message;
 use ranch_proto::directory::{Directory, Update, WatchReceiver};
 use ranch_proto::ids::GroupId;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
-use ranch_proto::schema::{Record, RemoveKey, WatchEvent, WatchRequest, meta_command::Action};
+use ranch_proto::schema::{Record, WatchEvent, WatchRequest, meta_command::Action};
 use ranch_raft::StateMachine as _;
 use ranch_store::{FeedPosition, MetaFeed};
 
@@ -64,8 +64,7 @@ fn change_at_random(meta: &mut Meta, random: &mut fastrand::Rng) {
         let keys = (0..6).map(|at| key(number * 6 + at, &id, &format!("k{at}")));
         meta.run(add(&id, keys.collect()));
     } else {
-        let (key_id, forget) = (format!("k{}", random.u8(..6)), random.bool());
-        meta.run(Action::RemoveKey(RemoveKey { tenant: id, key_id, forget }));
+        meta.run(remove(&id, &format!("k{}", random.u8(..6)), random.bool()));
     }
 }
 
@@ -153,11 +152,7 @@ fn followers_catch_up_from_any_epoch() {
     for n in 0..20_u8 {
         meta.run(add(&format!("t{n}"), vec![key(100 + n, &format!("t{n}"), "k")]));
     }
-    meta.run(Action::RemoveKey(RemoveKey {
-        tenant: "t3".into(),
-        key_id: "k".into(),
-        forget: false,
-    }));
+    meta.run(remove("t3", "k", false));
     let changes = since(&meta.feed, early.epoch);
     assert_eq!(changes.len(), 21);
     assert!(changes.iter().all(|event| event.page.is_none()));

@@ -24,8 +24,7 @@ fn ask(
     kind: read_request::Kind,
     files: bool,
 ) -> Result<read_reply::Kind, ReadError> {
-    let kind = Some(kind);
-    let request = ReadRequest { tenant: TENANT.into(), kind, files, ..ReadRequest::default() };
+    let request = ReadRequest { files, ..request(kind) };
     replica.reader().read(&request).map(|reply| reply.kind.unwrap())
 }
 
@@ -78,10 +77,9 @@ fn invalid_files_are_refused_and_early_ones_postponed() {
     for op in [file("1.1.1/1.1.1/1.1.1", "a/b", b"x"), file(A, "png", b"x"), appended] {
         assert_eq!(replica.op(op), refused(OpStatus::OpInvalid, 0));
     }
-    let early = entry(9_000, vec![command(vec![file(A, "a/b", b"")])]);
-    let early = ShardEntry { version: Feature::Files.since() - 1, ..early };
-    assert!(is_postponed(&replica.apply(&[early])[0][0]));
-    assert_eq!(replica.reader().usage(TENANT).unwrap().scrolls, 0);
+    let early = command(vec![file(A, "a/b", b"")]);
+    assert!(is_postponed(&replica.run_at(Feature::Files.since() - 1, 9_000, early)));
+    assert_eq!(replica.usage().scrolls, 0);
 }
 
 #[test]
@@ -92,7 +90,7 @@ fn empty_files_count_towards_the_quota() {
     let results = replica.run(1, limited).results;
     assert_eq!(results, [ok(1, 0), ok(2, 0), refused(OpStatus::OpQuotaExceeded, 0)]);
     assert_eq!(replica.op(write("e/1", "")).media_type, "a/b");
-    assert_eq!(replica.reader().usage(TENANT).unwrap().storage_bytes, SCROLL_COST);
+    assert_eq!(replica.usage().storage_bytes, SCROLL_COST);
 }
 
 fn any_op() -> impl Strategy<Value = Op> {

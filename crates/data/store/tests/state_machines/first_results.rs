@@ -2,11 +2,9 @@
 
 use prost::Message as _;
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{MetaCommand, MetaEntry, MetaIdempotency, MetaResult, MetaStatus};
 use ranch_proto::versions::FORMATS;
-use ranch_raft::Entry;
 use ranch_store::{IDEMPOTENCY_MS, MetaPreview, STEP_MAX_MS};
 
 use crate::meta_support::{Meta, add, bootstrap, command, entry, key};
@@ -25,10 +23,7 @@ fn keyed(key: u8, content: u8, action: Action) -> MetaCommand {
 /// Applies empty entries with these stamps.
 fn idle(meta: &mut Meta, stamps: impl Iterator<Item = u64>) {
     for stamp_ms in stamps {
-        let entry = MetaEntry { version: FORMATS.max, stamp_ms, commands: Vec::new() };
-        let (log_id, payload) = (log_id(meta.next), Payload::Normal(entry.encode_to_vec().into()));
-        meta.machine().replay([Entry { log_id, payload }]).unwrap();
-        meta.next += 1;
+        meta.apply(stamp_ms, Vec::new());
     }
 }
 
@@ -40,9 +35,7 @@ fn a_retry_gets_the_first_result_and_changes_nothing() {
     meta.accepted(Action::PurgeTenant("ann".into()));
     // Request ids are forgotten after this many commands.
     let others = (0..4_100).map(|_| command(Action::RevokeTokens(true))).collect();
-    let others = entry(meta.next, others);
-    meta.machine().replay([others]).unwrap();
-    meta.next += 1;
+    meta.apply(1_000, others);
     meta.reopen();
     let epoch = meta.directory().epoch;
     let repeated = MetaResult { repeated: true, sealed_secret: "sealed".into(), ..first };
@@ -82,10 +75,8 @@ fn an_unapplied_retry_suspends_no_credential() {
     meta.send(keyed(1, 1, add("ann", vec![key(7, "ann", "k")])));
     let mut preview = MetaPreview::new(meta.store(), &meta.feed).unwrap();
     let mut suspensions = |command| {
-        let Entry { log_id, payload: Payload::Normal(payload) } = entry(9, vec![command]) else {
-            panic!("not a normal entry");
-        };
-        preview.run(log_id, payload).unwrap().len()
+        let entry = MetaEntry { version: FORMATS.max, stamp_ms: 1_009, commands: vec![command] };
+        preview.run(log_id(9), entry.encode_to_vec().into()).unwrap().len()
     };
     assert_eq!(suspensions(purge("ann", 1)), 0, "this key is used");
     assert!(suspensions(purge("ann", 2)) > 0);

@@ -9,7 +9,7 @@ use ranch_disk::DiskSpace;
 use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::{Op, OpStatus, ShardEntry};
+use ranch_proto::schema::{Op, OpStatus};
 use ranch_proto::versions::Feature;
 use ranch_store::{StateOptions, StateStore, keys};
 use xxhash_rust::xxh3::xxh3_128;
@@ -340,8 +340,7 @@ fn the_texts_of_a_moved_scroll_are_erased_from_the_files_under_all_names() {
 /// Moves the folder `a/` to `z/`, as a leader does at cluster version 7 or 8.
 fn move_folder(replica: &mut Replica, stamp_ms: u64, is_old: bool) {
     let version = Feature::MoveSources.since() - u32::from(is_old);
-    let entry = entry(stamp_ms, vec![transfer(Kind::Move, "a/", "z/")]);
-    replica.apply(&[ShardEntry { version, ..entry }]);
+    replica.run_at(version, stamp_ms, transfer(Kind::Move, "a/", "z/"));
 }
 
 #[test]

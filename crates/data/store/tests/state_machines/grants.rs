@@ -3,15 +3,12 @@
 use prost::Message;
 use ranch_proto::grant::{COUNTED_MS, GRANTS_MAX};
 use ranch_proto::schema::{
-    AddGrant, KeyRecord, MetaEntry, PutTenant, Recover, RenewGrant, RestoreTenant, RestoredFrom,
-    Role, TenantPurged, TenantRecord, entry::Payload, meta_command::Action, record::Entity,
+    AddGrant, KeyRecord, PutTenant, Recover, RenewGrant, RestoreTenant, RestoredFrom, Role,
+    TenantPurged, TenantRecord, meta_command::Action, record::Entity,
 };
 use ranch_proto::versions::{FORMATS, Feature};
-use ranch_raft::Entry;
 
-use crate::meta_support::{Meta, add, bootstrap, command, key, tenant};
-use crate::revocation::remove;
-use crate::support::log_id;
+use crate::meta_support::{Meta, add, bootstrap, command, key, remove, tenant};
 
 const FIRST: u8 = 2;
 const SECOND: u8 = 3;
@@ -155,10 +152,6 @@ fn ended_grants_count_for_an_hour_and_are_then_deleted() {
     assert!(meta.refused(grant(10, FIRST)).1.contains("limit of 100"));
     meta.accepted(grant(11, SECOND));
 
-    let commands = vec![command(grant(10, FIRST))];
-    let later = MetaEntry { version: FORMATS.max, stamp_ms: 2 * COUNTED_MS, commands };
-    let payload = Payload::Normal(later.encode_to_vec().into());
-    let entry = Entry { log_id: log_id(meta.next), payload };
-    meta.machine().replay([entry]).unwrap();
+    meta.apply(2 * COUNTED_MS, vec![command(grant(10, FIRST))]);
     assert_eq!(grants(&meta), ["g10", "g100"]);
 }

@@ -284,10 +284,7 @@ proptest! {
         batch in 2..9_usize,
     ) {
         let (entries, texts) = outgrow_the_budget(&lengths);
-        let (mut replica, mut other) = (Replica::new(), Replica::new());
-        for (size, replica) in [(1, &mut replica), (batch, &mut other)] {
-            entries.chunks(size).for_each(|some| drop(replica.apply(some)));
-        }
+        let (mut replica, other) = (Replica::after(&entries, 1), Replica::after(&entries, batch));
         prop_assert_eq!(replica.rows(), other.rows());
         let log = Bytes::from(key("log"));
         for (text, at) in texts.iter().zip((1..).map(At::Revision)) {

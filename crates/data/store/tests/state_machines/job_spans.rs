@@ -41,10 +41,6 @@ pub fn put(leader: &mut Leader, path: &str) -> CommandResult {
     leader.propose(&Command { may_disturb: true, ..command(vec![write(path, "hay")]) })
 }
 
-fn request(kind: read_request::Kind) -> ReadRequest {
-    ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..ReadRequest::default() }
-}
-
 fn scan(pattern: &str, at: Option<u64>) -> ReadRequest {
     let pattern = Pattern::parse(pattern).unwrap().to_wire();
     let scan = ScanScrolls { phext: PHEXT.into(), pattern, at, ..ScanScrolls::default() };
@@ -156,7 +152,7 @@ fn a_dry_run_holds_nothing() {
 fn a_job_and_another_write_never_share_the_last_room() {
     for is_job_first in [true, false] {
         let mut leader = with_notes(FORMATS.max);
-        let quota = 2 * leader.replica.reader().usage(TENANT).unwrap().storage_bytes;
+        let quota = 2 * leader.usage().storage_bytes;
         let limited = |command: Command| command.with_quota(quota);
         let id = leader.begin(&limited(a_to_b(Kind::Copy)));
         if is_job_first {

@@ -69,7 +69,7 @@ fn each_step_may_have_another_leader() {
         (remove("b/"), "b/n0", NOTES),
         (restore("a/", NOTES + 1), "a/n0", NOTES),
     ] {
-        let before = leader.replica.reader().usage(TENANT).unwrap().revision;
+        let before = leader.usage().revision;
         let (id, mut steps) = (leader.begin(&job), 0);
         while let Some(step) = leader.take_step(id) {
             steps += 1;
@@ -82,7 +82,7 @@ fn each_step_may_have_another_leader() {
             assert_eq!(leader.propose(&other).results[0].status(), OpStatus::OpOk);
         }
         assert!(steps > 2, "{steps} steps");
-        let after = leader.replica.reader().usage(TENANT).unwrap().revision;
+        let after = leader.usage().revision;
         assert_eq!(after - before, changes);
     }
     assert!(leader.replica.text("a/n7") == Some(format!("{:0100}{long}", 7)));
@@ -133,7 +133,7 @@ fn a_restore_leaves_the_history_within_its_budget() {
     leader.run(&limited(command(notes("a", 4_001))));
     assert_eq!(leader.run(&limited(restore("a/", NOTES))).range.unwrap().state(), State::Done);
     assert_eq!(leader.replica.text("a/n999").unwrap().len(), 4_000);
-    let usage = leader.replica.reader().usage(TENANT).unwrap();
+    let usage = leader.usage();
     assert!(usage.storage_bytes + usage.history_bytes <= quota + quota / 10, "{usage:?}");
     leader.assert_clean_and_replicated();
 }
@@ -156,7 +156,7 @@ fn a_recovery_skips_revisions_for_the_first_job_of_a_successor() {
     let id = leader.begin(&of(2, command(notes("a", 10))));
     leader.propose(&of(1, Command::request(TENANT, CommandKind::SkipRevisions)));
     leader.finish_job(id);
-    assert!(leader.replica.reader().usage(TENANT).unwrap().revision > 1_000_000_000);
+    assert!(leader.usage().revision > 1_000_000_000);
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_deletion_takes_a_shared_scroll_that_an_earlier_step_has_detached() {
     }
     leader.propose(&command(vec![write("a/1", "own")]));
     assert_eq!(leader.run(&remove("*")).range.unwrap().done.unwrap().deleted, 2);
-    assert_eq!(leader.replica.reader().usage(TENANT).unwrap().scrolls, 0);
+    assert_eq!(leader.usage().scrolls, 0);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use ranch_proto::Command;
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::range_op::Kind::EraseHistory;
-use ranch_proto::schema::{Op, OpResult, OpStatus, ShardEntry};
+use ranch_proto::schema::{Op, OpResult, OpStatus};
 use ranch_proto::versions::Feature;
 use ranch_store::IDEMPOTENCY_MS;
 use ranch_store::keys::Kind;
@@ -77,10 +77,7 @@ fn a_batch_in_steps_keeps_its_reads() {
 #[test]
 fn the_previous_cluster_version_keeps_nothing_and_returns_no_later_text() {
     let mut replica = Replica::new();
-    let mut run = |command| {
-        let version = Feature::KeptReads.since() - 1;
-        replica.apply(&[ShardEntry { version, ..entry(1, vec![command]) }]).remove(0).remove(0)
-    };
+    let mut run = |command| replica.run_at(Feature::KeptReads.since() - 1, 1, command);
     run(command(vec![write("a", "first")]));
     let batch = command(vec![read("a"), write("b", "x")]);
     assert_eq!(run(batch.clone()).results, run(batch.clone()).results);

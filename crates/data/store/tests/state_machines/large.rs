@@ -96,7 +96,7 @@ fn check_appends(entry: fn(u64, Vec<Command>) -> ShardEntry) {
     assert_eq!(together.rows(), apart.rows());
     assert_eq!(together.rows(), reopened.rows());
     assert_reads(&together, &whole);
-    let usage = apart.reader().usage(TENANT).unwrap();
+    let usage = apart.usage();
     assert_eq!(usage.storage_bytes, whole.len() as u64 + SCROLL_COST);
 }
 
@@ -121,21 +121,6 @@ fn parts_are_deleted_when_the_text_shrinks_or_is_deleted() {
     // Header, body and the totals of the phext are deleted. The deletion takes the place of the
     // last change.
     assert_eq!(pairs[3] - (replica.rows().pairs - replica.next), 3);
-}
-
-#[test]
-fn an_aborted_command_does_not_change_a_text_in_parts() {
-    let mut replica = Replica::new();
-    let first = text(PIECE_BYTES + 100);
-    replica.run(1, limited(vec![write(A, &first)]));
-    let bad = || vec![append(A, "x"), append(A, &first), write(A, "y"), at_revision(9, delete(B))];
-    let entries = [
-        entry(2, vec![limited(bad()), limited(vec![append(A, "1")]), limited(bad())]),
-        entry(3, vec![limited(vec![append(A, "2")]), limited(bad())]),
-    ];
-    let answers = replica.apply(&entries);
-    assert_eq!(answers[0][0].results[3], refused(OpStatus::OpPreconditionFailed, 0));
-    assert_reads(&replica, &format!("{first}12"));
 }
 
 #[test]

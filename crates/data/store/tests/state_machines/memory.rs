@@ -123,7 +123,7 @@ fn a_postponed_commit_keeps_its_parts() {
 #[test]
 fn a_replay_of_many_entries_is_divided_into_batches() {
     for entry in [entry, entry_without_text_rows] {
-        let (mut together, mut apart) = (Replica::new(), Replica::new());
+        let mut together = Replica::new();
         let text = "x".repeat(LENGTH);
         let written = (0..SCROLLS).map(|n| write(&place(n), &text));
         let fill: Vec<_> =
@@ -136,9 +136,6 @@ fn a_replay_of_many_entries_is_divided_into_batches() {
         // batch holds its texts twice: as they arrived, and as rows.
         let held = together.machine().batch_bytes_max();
         assert!(held < 2 * ((4 << 20) + LENGTH), "a batch has held {held} bytes");
-        for entry in &entries {
-            apart.apply(std::slice::from_ref(entry));
-        }
-        assert_eq!(together.rows(), apart.rows());
+        assert_eq!(together.rows(), Replica::after(&entries, 1).rows());
     }
 }

@@ -3,7 +3,7 @@
 use ranch_placement::ShardRing;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
 use ranch_proto::schema::{
-    Bootstrap, KeyRecord, MetaCommand, MetaStatus, NodeRecord, PatchTenant, PutTenant, RemoveKey,
+    Bootstrap, KeyRecord, MetaCommand, MetaStatus, NodeRecord, PatchTenant, PutTenant,
     TenantPurged, TenantRecord, meta_command::Action, patch_tenant::Field, record::Entity as Is,
 };
 use ranch_proto::versions::Feature;
@@ -16,7 +16,7 @@ fn commands_need_a_bootstrap_which_succeeds_once() {
     let mut meta = Meta::new();
     assert_eq!(meta.refused(add("will", Vec::new())).0, MetaStatus::MetaNotBootstrapped);
     assert_eq!(meta.refused(join(node(1, 1))).0, MetaStatus::MetaNotBootstrapped);
-    assert_eq!(meta.run(Action::Bootstrap(bootstrap())).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::Bootstrap(bootstrap()));
     assert_eq!(meta.refused(Action::Bootstrap(bootstrap())).0, MetaStatus::MetaExists);
     let directory = meta.directory();
     assert_eq!((directory.epoch, directory.nodes.len(), directory.shards.len()), (1, 3, 4));
@@ -131,13 +131,13 @@ fn setting_a_tenant_does_not_change_its_shard() {
     };
     let keys = vec![key(2, "will", "first"), key(3, "will", "second")];
     let put = PutTenant { tenant: Some(requested.clone()), keys, ..PutTenant::default() };
-    assert_eq!(meta.run(Action::SetTenant(put.clone())).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::SetTenant(put.clone()));
     let TenantRecord { shard, created_ms, generation, .. } = before;
     let expected = TenantRecord { shard, created_ms, generation, ..requested };
     assert_eq!(meta.directory().tenants["will"], expected);
     assert_eq!(meta.directory().keys_of("will").count(), 2);
     let epoch = meta.directory().epoch;
-    assert_eq!(meta.run(Action::SetTenant(put)).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::SetTenant(put));
     assert_eq!(meta.directory().epoch, epoch, "the directory is unchanged");
     let unknown =
         PutTenant { tenant: Some(tenant("nobody")), keys: Vec::new(), ..PutTenant::default() };
@@ -159,12 +159,10 @@ fn key_hashes_are_unique_and_keys_can_be_removed() {
     assert_eq!(meta.refused(Action::AddKey(key(3, "", "k"))).0, MetaStatus::MetaInvalid);
     let short = KeyRecord { hash: vec![1].into(), ..key(3, "will", "s") };
     assert_eq!(meta.refused(Action::AddKey(short)).0, MetaStatus::MetaInvalid);
-    assert_eq!(meta.run(Action::AddKey(key(3, "will", "l"))).status(), MetaStatus::MetaOk);
-    let remove = |name: &str| {
-        Action::RemoveKey(RemoveKey { tenant: "will".into(), key_id: name.into(), forget: false })
-    };
-    assert_eq!(meta.run(remove("k")).status(), MetaStatus::MetaOk);
-    assert_eq!(meta.refused(remove("k")).0, MetaStatus::MetaNotFound);
+    meta.accepted(Action::AddKey(key(3, "will", "l")));
+
+    meta.accepted(remove("will", "k", false));
+    assert_eq!(meta.refused(remove("will", "k", false)).0, MetaStatus::MetaNotFound);
     meta.reopen();
     let names: Vec<_> = meta.directory().keys_of("will").map(|key| key.key_id.clone()).collect();
     assert_eq!(names, ["l"]);
@@ -262,15 +260,13 @@ fn a_patch_changes_only_the_named_fields() {
 fn a_revoked_key_cannot_be_added_again() {
     let mut meta = Meta::bootstrapped();
     meta.run(add("will", vec![key(2, "will", "k"), key(3, "will", "l")]));
-    let remove = |name: &str, forget| {
-        Action::RemoveKey(RemoveKey { tenant: "will".into(), key_id: name.into(), forget })
-    };
-    meta.run(remove("k", false));
-    meta.run(remove("l", true));
-    assert_eq!(meta.refused(remove("k", false)).0, MetaStatus::MetaNotFound);
+
+    meta.run(remove("will", "k", false));
+    meta.run(remove("will", "l", true));
+    assert_eq!(meta.refused(remove("will", "k", false)).0, MetaStatus::MetaNotFound);
     assert_eq!(meta.refused(Action::AddKey(key(2, "will", "m"))).0, MetaStatus::MetaExists);
     assert_eq!(meta.refused(Action::AddKey(key(9, "will", "k"))).0, MetaStatus::MetaExists);
-    assert_eq!(meta.run(Action::AddKey(key(3, "will", "l"))).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::AddKey(key(3, "will", "l")));
     meta.reopen();
     assert_eq!(meta.directory().keys_of("will").count(), 1);
     assert_eq!(meta.directory().all_keys_of("will").count(), 2);
@@ -280,13 +276,12 @@ fn a_revoked_key_cannot_be_added_again() {
 fn a_purged_tenant_is_disabled_at_once_and_removed_after_its_rows() {
     let mut meta = Meta::bootstrapped();
     meta.run(add("will", vec![key(2, "will", "k"), key(3, "will", "l")]));
-    let remove = RemoveKey { tenant: "will".into(), key_id: "l".into(), forget: false };
-    meta.run(Action::RemoveKey(remove));
+    meta.run(remove("will", "l", false));
     let generation = meta.directory().tenants["will"].generation;
     let purged = |generation| Action::TenantPurged(TenantPurged { id: "will".into(), generation });
     assert_eq!(meta.refused(purged(generation)).0, MetaStatus::MetaInvalid, "no purge has begun");
     for _ in 0..2 {
-        assert_eq!(meta.run(Action::PurgeTenant("will".into())).status(), MetaStatus::MetaOk);
+        meta.accepted(Action::PurgeTenant("will".into()));
         let tenant = meta.directory().tenants["will"].clone();
         assert!(tenant.purging && !tenant.enabled);
         meta.reopen();
@@ -296,7 +291,7 @@ fn a_purged_tenant_is_disabled_at_once_and_removed_after_its_rows() {
     assert_eq!(meta.refused(Action::AddKey(key(4, "will", "m"))).0, MetaStatus::MetaExists);
     assert_eq!(meta.refused(add("will", Vec::new())).0, MetaStatus::MetaExists);
     assert_eq!(meta.refused(purged(generation + 1)).0, MetaStatus::MetaInvalid);
-    assert_eq!(meta.run(purged(generation)).status(), MetaStatus::MetaOk);
+    meta.accepted(purged(generation));
     meta.reopen();
     assert!(!meta.directory().tenants.contains_key("will"));
     assert_eq!(meta.directory().all_keys_of("will").count(), 0);
@@ -313,9 +308,9 @@ fn a_purged_tenant_is_disabled_at_once_and_removed_after_its_rows() {
 #[test]
 fn refusals_have_the_released_texts() {
     let mut meta = Meta::bootstrapped();
-    assert_eq!(meta.run(add("will", Vec::new())).status(), MetaStatus::MetaOk);
-    assert_eq!(meta.run(add("ann", Vec::new())).status(), MetaStatus::MetaOk);
-    assert_eq!(meta.run(Action::PurgeTenant("ann".into())).status(), MetaStatus::MetaOk);
+    meta.accepted(add("will", Vec::new()));
+    meta.accepted(add("ann", Vec::new()));
+    meta.accepted(Action::PurgeTenant("ann".into()));
     for (action, text) in [
         (add("will", Vec::new()), "there is a tenant will already"),
         (Action::AddKey(key(3, "nobody", "k")), "there is no tenant nobody"),

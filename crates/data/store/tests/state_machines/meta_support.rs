@@ -8,7 +8,7 @@ use ranch_proto::ids::{NodeId, ReplicaId, RequestId};
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, JoinToken, KeyRecord, MetaCommand, MetaEntry, MetaResult,
-    MetaStatus, NodeRecord, PutTenant, Role, ShardRecord, TenantPurged, TenantRecord,
+    MetaStatus, NodeRecord, PutTenant, RemoveKey, Role, ShardRecord, TenantPurged, TenantRecord,
     meta_command::Action, record::Entity as Is,
 };
 use ranch_proto::versions::FORMATS;
@@ -63,14 +63,20 @@ impl Meta {
         &mut self.open.as_mut().unwrap().1
     }
 
-    pub fn send(&mut self, command: MetaCommand) -> MetaResult {
-        let index = self.next;
+    /// Applies commands in one entry.
+    pub fn apply(&mut self, stamp_ms: u64, commands: Vec<MetaCommand>) -> Vec<MetaResult> {
+        let entry = MetaEntry { version: FORMATS.max, stamp_ms, commands };
+        let payload = Payload::Normal(entry.encode_to_vec().into());
+        let entry = Entry { log_id: log_id(self.next), payload };
         self.next += 1;
-        let entry = entry(index, vec![command]);
         match self.machine().replay([entry]).unwrap().remove(0) {
-            ApplyResult::Meta(mut results) => results.remove(0).explained(),
+            ApplyResult::Meta(results) => results,
             other => panic!("not answers of the meta group: {other}"),
         }
+    }
+
+    pub fn send(&mut self, command: MetaCommand) -> MetaResult {
+        self.apply(1_000 + self.next, vec![command]).remove(0).explained()
     }
 
     /// Runs a command that must succeed.
@@ -104,12 +110,6 @@ impl Meta {
         assert_eq!(self.directory().epoch, epoch);
         (result.status(), result.reason)
     }
-}
-
-pub fn entry(index: u64, commands: Vec<MetaCommand>) -> Entry {
-    let entry = MetaEntry { version: FORMATS.max, stamp_ms: 1_000 + index, commands };
-    let payload = Payload::Normal(entry.encode_to_vec().into());
-    Entry { log_id: log_id(index), payload }
 }
 
 pub fn command(action: Action) -> MetaCommand {
@@ -174,6 +174,15 @@ pub fn add(id: &str, keys: Vec<KeyRecord>) -> Action {
 
 pub fn join(node: NodeRecord) -> Action {
     Action::Join(JoinNode { node: Some(node), ..JoinNode::default() })
+}
+
+/// A join with the token whose hash consists of this byte.
+pub fn join_with(token: u8, node: NodeRecord) -> Action {
+    Action::Join(JoinNode { node: Some(node), token: vec![token; 32].into(), replaces: 0 })
+}
+
+pub fn remove(tenant: &str, name: &str, forget: bool) -> Action {
+    Action::RemoveKey(RemoveKey { tenant: tenant.into(), key_id: name.into(), forget })
 }
 
 pub fn node_record_of(result: &MetaResult) -> &NodeRecord {

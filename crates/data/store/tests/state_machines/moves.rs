@@ -3,9 +3,9 @@
 use prost::Message as _;
 use ranch_proto::ids::{GroupId, NodeId};
 use ranch_proto::schema::{
-    ChangeCluster, DrainNode, EndMove, JoinNode, JoinToken, MarkNodeLost, MetaStatus, NodeRecord,
-    PlanShards, RaiseVersion, Record, RemovedNode, ShardGoal, ShardRecord, StartMove,
-    meta_command::Action, record::Entity as Is,
+    ChangeCluster, DrainNode, EndMove, JoinToken, MarkNodeLost, MetaStatus, NodeRecord, PlanShards,
+    RaiseVersion, Record, RemovedNode, ShardGoal, ShardRecord, StartMove, meta_command::Action,
+    record::Entity as Is,
 };
 
 use crate::meta_support::*;
@@ -41,9 +41,9 @@ fn done(shard: &ShardRecord, aborted: bool) -> Action {
 #[test]
 fn a_move_adds_a_replica_and_then_removes_one() {
     let mut meta = four_nodes();
-    assert_eq!(meta.run(plan(1, &[4, 1, 3])).status(), MetaStatus::MetaOk);
+    meta.accepted(plan(1, &[4, 1, 3]));
     assert_eq!(shard(&meta, 1).goal, [4, 1, 3]);
-    assert_eq!(meta.run(start(1, 4, replica(2, 1))).status(), MetaStatus::MetaOk);
+    meta.accepted(start(1, 4, replica(2, 1)));
     let moving = shard(&meta, 1);
     assert_eq!((moving.adding, moving.removing), (replica(4, 2), replica(2, 1)));
     assert_eq!(moving.replicas.len(), 3, "no replica is removed before the move ends");
@@ -140,7 +140,7 @@ fn a_node_leaves_only_without_replicas_and_if_enough_nodes_stay() {
         let moving = shard(&meta, id);
         meta.run(done(&moving, false));
     }
-    assert_eq!(meta.run(Action::ForgetNode(2)).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::ForgetNode(2));
     let directory = meta.directory();
     assert!(!directory.nodes.contains_key(&NodeId(2)));
     assert_eq!(directory.removed_nodes[&NodeId(2)].name, "node2");
@@ -194,14 +194,11 @@ fn the_delay_and_the_pause_of_healing_need_version_10_and_change_separately() {
 #[test]
 fn nodes_without_an_id_join_by_token_and_get_one() {
     let mut meta = four_nodes();
-    let by_token = |requested: NodeRecord, token: u8| {
-        let node = Some(NodeRecord { id: 0, ..requested });
-        Action::Join(JoinNode { node, token: vec![token; 32].into(), replaces: 0 })
-    };
+    let by_token = |node, token| join_with(token, NodeRecord { id: 0, ..node });
     let (_, reason) = meta.refused(by_token(node(7, 7), 9));
     assert!(reason.contains("not one of this ranch") && reason.contains("ranch node token"));
     assert_eq!(meta.refused(Action::AddToken(join_token(9, 1))).0, MetaStatus::MetaInvalid);
-    assert_eq!(meta.run(Action::AddToken(join_token(9, u64::MAX))).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::AddToken(join_token(9, u64::MAX)));
     let joined = meta.run(by_token(node(7, 7), 9));
     assert_eq!((node_record_of(&joined).id, node_record_of(&joined).incarnation), (5, 1));
     let again = meta.run(by_token(node(7, 7), 9));
@@ -223,10 +220,7 @@ fn a_token_admits_a_limited_number_of_nodes() {
     let mut meta = four_nodes();
     let token = JoinToken { uses: 1, ..join_token(9, u64::MAX) };
     meta.run(Action::AddToken(token));
-    let join = |nonce: u8| {
-        let node = Some(NodeRecord { id: 0, ..node(u32::from(nonce), nonce) });
-        Action::Join(JoinNode { node, token: vec![9; 32].into(), replaces: 0 })
-    };
+    let join = |nonce: u8| join_with(9, NodeRecord { id: 0, ..node(nonce.into(), nonce) });
     assert_eq!(node_record_of(&meta.run(join(7))).id, 5);
     assert_eq!(meta.directory().tokens.values().map(|token| token.used).sum::<u32>(), 1);
     let (_, reason) = meta.refused(join(8));
@@ -243,7 +237,7 @@ fn a_machine_key_belongs_to_one_node_forever() {
     let with_key = |number: u8, key: &str| {
         let node =
             NodeRecord { id: 0, machine_key: key.into(), ..current(node(number.into(), number)) };
-        Action::Join(JoinNode { node: Some(node), token: vec![9; 32].into(), replaces: 0 })
+        join_with(9, node)
     };
     let token = || Action::AddToken(JoinToken { uses: 1, ..join_token(9, u64::MAX) });
     let mut old = at_version(6);
@@ -268,8 +262,7 @@ fn a_new_machine_may_have_the_address_of_a_leaving_node() {
     let newest = |node| NodeRecord { format_max: 8, ..current(node) };
     let join_at = |id| {
         let (addr, machine_key) = (node(id, 0).addr, "a".into());
-        let node = Some(NodeRecord { id: 0, addr, machine_key, ..newest(node(7, 7)) });
-        Action::Join(JoinNode { node, token: vec![9; 32].into(), replaces: 0 })
+        join_with(9, NodeRecord { id: 0, addr, machine_key, ..newest(node(7, 7)) })
     };
     let mut meta = at_version(7);
     meta.run(Action::AddToken(join_token(9, u64::MAX)));
@@ -336,13 +329,7 @@ fn nodes_exchange_names_and_addresses() {
 /// With TLS a machine's certificate has its id before it joins.
 #[test]
 fn a_token_admits_only_unused_ids() {
-    let join_with_token = |node: NodeRecord, token: u8| {
-        Action::Join(JoinNode {
-            node: Some(current(node)),
-            token: vec![token; 32].into(),
-            replaces: 0,
-        })
-    };
+    let join_with_token = |node, token| join_with(token, current(node));
     let token = || JoinToken { uses: 2, ..join_token(9, u64::MAX) };
     // As in the previous version, the token is ignored if the node has an id.
     let mut old = four_nodes();
@@ -389,12 +376,8 @@ fn tokens_expire() {
     while meta.next < 30 {
         meta.run(Action::ShardInitialized(1));
     }
-    let late = JoinNode {
-        node: Some(NodeRecord { id: 0, ..node(7, 7) }),
-        token: vec![1; 32].into(),
-        replaces: 0,
-    };
-    assert!(meta.refused(Action::Join(late)).1.contains("expired"));
+    let late = join_with(1, NodeRecord { id: 0, ..node(7, 7) });
+    assert!(meta.refused(late).1.contains("expired"));
     meta.run(Action::AddToken(join_token(2, u64::MAX)));
     assert_eq!(meta.directory().tokens.len(), 1, "expired tokens are removed");
 }

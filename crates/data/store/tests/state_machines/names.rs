@@ -15,7 +15,7 @@ fn long(n: u8) -> String {
 }
 
 fn used(replica: &Replica) -> u64 {
-    let bytes = replica.reader().usage(TENANT).unwrap().storage_bytes;
+    let bytes = replica.usage().storage_bytes;
     assert_eq!(replica.reader().bytes(), bytes);
     bytes
 }
@@ -68,6 +68,6 @@ fn the_totals_of_a_backup_do_not_include_names() {
             }
         }
     });
-    let usage = replica.reader().usage(TENANT).unwrap();
+    let usage = replica.usage();
     assert_eq!([totals.storage_bytes, usage.storage_bytes - usage.name_bytes], [65, 65]);
 }

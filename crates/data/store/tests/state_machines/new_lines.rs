@@ -1,6 +1,6 @@
 //! An append that begins a new line.
 
-use ranch_proto::schema::{Op, OpStatus, ShardEntry};
+use ranch_proto::schema::{Op, OpStatus};
 use ranch_proto::versions::Feature;
 
 use crate::support::*;
@@ -40,9 +40,7 @@ fn the_line_break_counts_and_needs_its_cluster_version() {
     assert_eq!([replica.op(line("ab")).bytes, replica.op(line("c")).bytes], [2, 2]);
     let limited = command(vec![line("d")]).with_scroll_max(5);
     assert_eq!(replica.run(1, limited).results[0].status(), OpStatus::OpTooLarge);
-    let version = Feature::NewLines.since() - 1;
-    let early =
-        replica.apply(&[ShardEntry { version, ..entry(1, vec![command(vec![line("d")])]) }]);
-    assert_eq!(early[0][0].results[0].status(), OpStatus::OpPostponed);
+    let early = replica.run_at(Feature::NewLines.since() - 1, 1, command(vec![line("d")]));
+    assert_eq!(early.results[0].status(), OpStatus::OpPostponed);
     assert_eq!(replica.text("note").unwrap(), "ab\nc");
 }

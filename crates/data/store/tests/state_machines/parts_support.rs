@@ -186,13 +186,12 @@ impl Leader {
     }
 
     pub fn read(&self, kind: read_request::Kind) -> read_reply::Kind {
-        let (tenant, kind) = (TENANT.into(), Some(kind));
-        let request = ReadRequest { tenant, files: true, kind, ..ReadRequest::default() };
+        let request = ReadRequest { files: true, ..request(kind) };
         self.replica.reader().read(&request).unwrap().kind.unwrap()
     }
 
     pub fn usage(&self) -> Usage {
-        self.replica.reader().usage(TENANT).unwrap()
+        self.replica.usage()
     }
 
     pub fn is_dropped(&self, path: &str, revision: u64) -> bool {

@@ -33,7 +33,7 @@ fn with_legacy_paths(scrolls: &[(&str, &str)]) -> Replica {
 }
 
 fn usage(replica: &Replica) -> (u64, u64) {
-    let usage = replica.reader().usage(TENANT).unwrap();
+    let usage = replica.usage();
     (usage.scrolls, usage.storage_bytes)
 }
 
@@ -174,9 +174,7 @@ fn a_refused_batch_changes_no_shared_scroll() {
 #[test]
 fn entries_of_earlier_versions_refuse_exact_paths() {
     let mut replica = Replica::new();
-    let old =
-        ShardEntry { version: BEFORE, ..entry(500, vec![command(vec![write("README.md", "x")])]) };
-    let result = replica.apply(&[old]).remove(0).remove(0);
+    let result = replica.run_at(BEFORE, 500, command(vec![write("README.md", "x")]));
     assert_eq!(result.results[0].status(), OpStatus::OpInvalid);
 }
 
@@ -255,11 +253,7 @@ proptest! {
             }
         }
 
-        let (mut one, mut each) = (Replica::new(), Replica::new());
-        one.apply(&entries);
-        for entry in &entries {
-            each.apply(std::slice::from_ref(entry));
-        }
+        let (one, each) = (Replica::after(&entries, usize::MAX), Replica::after(&entries, 1));
         prop_assert_eq!(one.rows(), each.rows());
         for path in PATHS {
             let printed = Coordinate::parse(path).unwrap().to_legacy();

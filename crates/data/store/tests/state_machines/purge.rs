@@ -42,11 +42,11 @@ fn a_purge_deletes_everything_of_one_tenant_and_nothing_of_others() {
     let before = replica.rows();
     replica.run(2, put(7, scrolls()));
     replica.run(3, keyed(7, 1, append(AT, "more")));
-    assert_eq!(replica.reader().usage(TENANT).unwrap().scrolls, 9);
+    assert_eq!(replica.usage().scrolls, 9);
     let scrolls_before = replica.reader().scrolls();
     replica.run(4, purge(7));
 
-    let usage = replica.reader().usage(TENANT).unwrap();
+    let usage = replica.usage();
     assert_eq!((usage.storage_bytes, usage.scrolls, usage.phexts, usage.revision), (0, 0, 0, 0));
     assert!(replica.reader().phexts(TENANT).unwrap().phexts.is_empty());
     assert_eq!(replica.text(AT), None);
@@ -145,48 +145,32 @@ fn history() -> Vec<ShardEntry> {
     stamps.zip(commands).map(|(stamp_ms, command)| entry(stamp_ms, vec![command])).collect()
 }
 
-/// Applies entries one by one.
-fn replay(replica: &mut Replica, entries: &[ShardEntry]) {
-    for entry in entries {
-        replica.apply(std::slice::from_ref(entry));
-    }
-}
-
 #[test]
 fn rows_after_a_purge_do_not_depend_on_batches() {
     let history = history();
-    let mut one_by_one = Replica::new();
-    replay(&mut one_by_one, &history);
+    let one_by_one = Replica::after(&history, 1);
     assert_eq!(one_by_one.text(AT), Some("third".to_owned()));
     for size in [2, 3, history.len()] {
-        let mut together = Replica::new();
-        for entries in history.chunks(size) {
-            together.apply(entries);
-        }
-        assert_eq!(together.rows(), one_by_one.rows(), "in batches of {size}");
+        assert_eq!(
+            Replica::after(&history, size).rows(),
+            one_by_one.rows(),
+            "in batches of {size}"
+        );
     }
 }
 
 #[test]
 fn a_crash_around_a_purge_does_not_change_the_rows() {
     let history = history();
-    let mut calm = Replica::new();
-    replay(&mut calm, &history);
+    let calm = Replica::after(&history, 1);
     for flushed in 0..history.len() {
         for crashed in [flushed, flushed + 1, history.len()] {
-            let mut replica = Replica::new();
-            for (at, entry) in history[..crashed].iter().enumerate() {
-                if at == flushed {
-                    replica.store().flush().unwrap();
-                }
-                replica.apply(std::slice::from_ref(entry));
-            }
-            if flushed == crashed {
-                replica.store().flush().unwrap();
-            }
+            let mut replica = Replica::after(&history[..flushed], 1);
+            replica.store().flush().unwrap();
+            replica.apply(&history[flushed..crashed]);
             let next = usize::try_from(replica.crash()).unwrap();
             assert!((flushed..=crashed).contains(&next));
-            replay(&mut replica, &history[next..]);
+            replica.apply(&history[next..]);
             assert_eq!(replica.rows(), calm.rows(), "flushed at {flushed}, crashed at {crashed}");
             assert_eq!(replica.reader().scrolls(), calm.reader().scrolls());
         }
@@ -203,7 +187,7 @@ fn calls_of_a_purged_tenant_do_not_count_for_its_successor() {
         Command::upkeep("", CommandKind::Calls(calls))
     };
     let counted = |replica: &Replica| {
-        let usage = replica.reader().usage(TENANT).unwrap();
+        let usage = replica.usage();
         usage.calls.iter().map(|calls| calls.count).sum::<u64>()
     };
     replica.run(1, report(7, 5));

@@ -92,7 +92,7 @@ impl Shard {
     }
 
     fn revision(&self) -> u64 {
-        self.replica.reader().usage(TENANT).unwrap().revision
+        self.replica.usage().revision
     }
 
     /// The texts of all scrolls, now or at a revision; `None` if the history lacks it.
@@ -210,7 +210,7 @@ fn a_large_move_is_checked_first_and_continues_on_another_replica() {
 fn a_full_tenant_restores_what_it_has_deleted() {
     let mut shard = Shard::with_many_notes();
     let before = shard.texts(None);
-    shard.quota_bytes = Some(shard.replica.reader().usage(TENANT).unwrap().storage_bytes);
+    shard.quota_bytes = Some(shard.replica.usage().storage_bytes);
     let copying = transfer(Kind::Copy, "a/n7", "a/m7");
     assert_eq!(shard.finish(&copying).state(), State::QuotaExceeded);
     let undo_at = shard.finish(&remove("a/")).undo_at;
@@ -245,7 +245,7 @@ fn a_large_restore_shrinks_scrolls_before_others_grow() {
     for half in [0..MANY / 2, MANY / 2..MANY] {
         shard.change(half.map(|n| write(&format!("a/n{n}"), &format!("{n:<100}"))).collect());
     }
-    let used = shard.replica.reader().usage(TENANT).unwrap().storage_bytes;
+    let used = shard.replica.usage().storage_bytes;
     shard.quota_bytes = Some(used - 1);
     let revision = shard.revision();
     assert_eq!(shard.finish(&restore("a/", at)).state(), State::QuotaExceeded);
@@ -265,7 +265,7 @@ fn a_large_copy_that_would_reach_the_quota_half_way_changes_nothing() {
     shard.change(vec![write("a/early/n0", &"x".repeat(3_000)), write("a/z/n0", "x")]);
     let mut copying = transfer(Kind::Copy, "a/", "b/");
     copying.range_op_mut().unwrap().overwrite = true;
-    shard.quota_bytes = Some(shard.replica.reader().usage(TENANT).unwrap().storage_bytes);
+    shard.quota_bytes = Some(shard.replica.usage().storage_bytes);
     let revision = shard.revision();
     assert_eq!(shard.finish(&copying).state(), State::QuotaExceeded);
     assert_eq!(shard.revision(), revision);

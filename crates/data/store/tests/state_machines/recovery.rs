@@ -136,7 +136,7 @@ fn the_directory_forgets_lost_nodes_and_skips_their_epochs() {
     };
     assert_eq!(group.refused(recover(epoch + 1, 1)).0, MetaStatus::MetaExists);
     assert!(group.refused(recover(epoch, 2)).1.contains("surviving nodes"));
-    assert_eq!(group.run(recover(epoch, 1)).status(), MetaStatus::MetaOk);
+    group.accepted(recover(epoch, 1));
 
     let directory = group.directory();
     assert!(directory.epoch >= epoch + 1_000_000_000);
@@ -174,7 +174,7 @@ fn a_found_tenant_replaces_its_predecessor_and_gets_none_of_its_keys() {
     let enabled = PutTenant { tenant: Some(meta::tenant(TENANT)), ..PutTenant::default() };
     group.run(Action::SetTenant(enabled));
     assert!(!group.directory().tenants[TENANT].unclaimed);
-    assert_eq!(group.run(meta::add("new", Vec::new())).status(), MetaStatus::MetaOk);
+    group.accepted(meta::add("new", Vec::new()));
 }
 
 /// Restarts the shard of [`TENANT`] from a log that ends at `last_entry_ms`, or from none.
@@ -222,7 +222,7 @@ fn a_loss_stays_marked_until_exactly_that_mark_is_cleared() {
         |recovered_ms| Action::ClearLoss(ClearLoss { id: TENANT.into(), generation, recovered_ms });
     assert!(group.refused(clear(first.recovered_ms)).1.contains("another loss"));
     for _ in 0..2 {
-        assert_eq!(group.run(clear(last.recovered_ms)).status(), MetaStatus::MetaOk);
+        group.accepted(clear(last.recovered_ms));
         assert_eq!(record(&group).loss, None);
     }
 }

@@ -1,9 +1,7 @@
 //! Repeated commands, under the same request id or the same idempotency key.
 
 use ranch_proto::limit::{Limit, lower_on_this_thread};
-use ranch_proto::schema::{
-    Attempt, AttemptOrder, CommandResult, Idempotency, Op, OpStatus, ShardEntry, op,
-};
+use ranch_proto::schema::{Attempt, AttemptOrder, Idempotency, Op, OpStatus, ShardEntry, op};
 use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind};
 use ranch_store::keys::Kind;
@@ -64,17 +62,12 @@ fn old_request_ids_are_forgotten_but_the_latest_are_kept() {
     assert_eq!(replica.text(A).as_deref(), Some("oldold"));
 }
 
-/// A command from a router that knows that the entry `index` is applied.
-fn sent_after(index: u64, command: Command) -> Command {
-    command.sent_after(index)
-}
-
 #[test]
 fn a_command_that_may_have_been_forgotten_is_refused() {
     let mut replica = Replica::new();
     replica.op(write(B, "before"));
     let known = replica.next - 1;
-    let late = sent_after(known, command(vec![append(A, "once")]));
+    let late = command(vec![append(A, "once")]).sent_after(known);
     replica.run(1_000, late.clone());
     assert!(replica.run(1_000, late.clone()).repeated_request);
     let many = |stamp_ms| {
@@ -95,7 +88,7 @@ fn a_command_that_may_have_been_forgotten_is_refused() {
         );
         assert_eq!(replica.text(A).as_deref(), Some("once"));
     }
-    let renewed = sent_after(replica.next - 1, late.clone());
+    let renewed = late.clone().sent_after(replica.next - 1);
     assert!(!replica.run(3_000 + 2 * DEDUP_WINDOW_MS, renewed).repeated_request);
     assert_eq!(
         replica.text(A).as_deref(),
@@ -109,7 +102,7 @@ fn large_batches_do_not_displace_recent_request_ids() {
     let mut replica = Replica::new();
     replica.op(write(B, "before"));
     let known = replica.next - 1;
-    let first = sent_after(known, command(vec![append(A, "once")]));
+    let first = command(vec![append(A, "once")]).sent_after(known);
     let answer = replica.run(1_000, first.clone());
     for _ in 0..20 {
         replica.run(1_000, command(vec![delete("9.9.9/9.9.9/9.9.9"); 9_000]));
@@ -123,18 +116,14 @@ fn large_batches_do_not_displace_recent_request_ids() {
 #[test]
 fn commands_are_refused_by_their_age_from_cluster_version_3_on() {
     let mut replica = Replica::new();
-    let at_version = |version, command| ShardEntry { version, ..entry(1_000, vec![command]) };
-    let status = |answers: Vec<Vec<CommandResult>>| answers[0][0].results[0].status();
+    let mut run = |version, command| replica.run_at(version, 1_000, command).results[0].status();
     for _ in 0..3 {
-        replica.apply(&[at_version(2, command(vec![write(B, "b")]))]);
+        run(2, command(vec![write(B, "b")]));
     }
-    let old = sent_after(0, command(vec![append(A, "x")]));
-    assert_eq!(status(replica.apply(&[at_version(2, old.clone())])), OpStatus::OpOk);
-    let other = Command { request_id: command(Vec::new()).request_id, ..old };
-    let refused = status(replica.apply(&[at_version(3, other)]));
-    assert_eq!(refused, OpStatus::OpTooOld, "all entries before version 3 count as forgotten");
-    let without = status(replica.apply(&[at_version(3, command(vec![append(A, "y")]))]));
-    assert_eq!(without, OpStatus::OpOk, "older routers do not set `sent_after`");
+    let new = || command(vec![append(A, "x")]);
+    assert_eq!(run(2, new().sent_after(0)), OpStatus::OpOk);
+    assert_eq!(run(3, new().sent_after(0)), OpStatus::OpTooOld, "all earlier ids are forgotten");
+    assert_eq!(run(3, new()), OpStatus::OpOk, "older routers do not set `sent_after`");
 }
 
 pub fn keyed(key: u8, content: u8, ops: Vec<Op>) -> Command {

@@ -267,7 +267,7 @@ fn from_backup(id: &str) -> RestoreTenant {
 #[test]
 fn a_tenant_is_disabled_until_it_is_completely_restored() {
     let mut meta = Meta::bootstrapped();
-    assert_eq!(meta.run(Action::RestoreTenant(from_backup("will"))).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::RestoreTenant(from_backup("will")));
     let directory = meta.directory();
     let will = directory.tenants["will"].clone();
     assert!(!will.enabled && !will.from_file && !will.restored.as_ref().unwrap().complete);
@@ -298,13 +298,13 @@ fn a_tenant_is_disabled_until_it_is_completely_restored() {
         |generation| Action::FinishRestore(FinishRestore { id: "will".into(), generation });
     assert_eq!(meta.refused(finish(will.generation + 1)).0, MetaStatus::MetaInvalid);
     for _ in 0..2 {
-        assert_eq!(meta.run(finish(will.generation)).status(), MetaStatus::MetaOk);
+        meta.accepted(finish(will.generation));
     }
     let now = meta.directory().tenants["will"].clone();
     assert!(now.enabled && now.restored.as_ref().unwrap().complete);
     meta.run(Action::RestoreTenant(from_backup("will")));
     assert_eq!(meta.directory().tenants["will"], now);
-    assert_eq!(meta.run(Action::PatchTenant(enable)).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::PatchTenant(enable));
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn a_restore_does_not_overwrite_tenants_or_keys() {
     let (status, reason) = meta.refused(Action::RestoreTenant(from_backup("old")));
     assert!(status == MetaStatus::MetaExists && reason.contains("in use"), "{reason}");
     let without = RestoreTenant { all_keys_or_none: true, ..from_backup("old") };
-    assert_eq!(meta.run(Action::RestoreTenant(without)).status(), MetaStatus::MetaOk);
+    meta.accepted(Action::RestoreTenant(without));
     let directory = meta.directory();
     assert_eq!(directory.all_keys_of("old").count(), 0);
     assert!(directory.cluster.unwrap().other_salts.is_empty(), "salts are only stored with keys");

@@ -1,12 +1,12 @@
 //! R16: revoked keys and certificates do not return, and one admin key always remains.
 
 use ranch_proto::schema::{
-    KeyRecord, MetaStatus, Recover, RemoveKey, RestoreTenant, RestoredFrom, Role, TenantRecord,
+    KeyRecord, MetaStatus, Recover, RestoreTenant, RestoredFrom, Role, TenantRecord,
     meta_command::Action,
 };
 use ranch_proto::versions::Feature;
 
-use crate::meta_support::{Meta, add, bootstrap, join_token, key, node, tenant};
+use crate::meta_support::{Meta, add, bootstrap, join_token, key, node, remove, tenant};
 
 /// A cluster whose nodes 4 and 5 have no replicas.
 fn cluster(version: u32) -> Meta {
@@ -17,10 +17,6 @@ fn cluster(version: u32) -> Meta {
 
 fn admin(hash: u8, name: &str) -> KeyRecord {
     KeyRecord { role: Role::Admin.into(), ..key(hash, "", name) }
-}
-
-pub fn remove(tenant: &str, name: &str, forget: bool) -> Action {
-    Action::RemoveKey(RemoveKey { tenant: tenant.into(), key_id: name.into(), forget })
 }
 
 fn valid(meta: &Meta, tenant: &str) -> Vec<String> {

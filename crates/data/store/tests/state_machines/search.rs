@@ -126,7 +126,7 @@ fn threads_and_interruptions_find_the_same() {
     for part in in_parts(&command(large).with_scroll_max(64 << 20)) {
         replica.run(1, part);
     }
-    assert!(replica.reader().usage(TENANT).unwrap().storage_bytes > 10 << 20);
+    assert!(replica.usage().storage_bytes > 10 << 20);
     for order in [SearchOrder::Rank, SearchOrder::Coordinate, SearchOrder::Newest] {
         let request = SearchScrolls { order: order.into(), limit: 50, ..words("leader") };
         let mut expected = Vec::new();

@@ -1,9 +1,7 @@
 //! Atomicity, usage, limits and malformed commands. `ranch-model` checks results of operations.
 
 use ranch_proto::Command;
-use ranch_proto::schema::{
-    GetScroll, Idempotency, Op, OpStatus, ReadRequest, Usage, read_reply, read_request,
-};
+use ranch_proto::schema::{GetScroll, Idempotency, Op, OpStatus, Usage, read_reply, read_request};
 use ranch_proto::sizes::{SCROLL_COST, SCROLL_MAX};
 use ranch_store::StateError;
 
@@ -12,16 +10,12 @@ use crate::support::*;
 const A: &str = "1.1.1/1.1.1/1.1.1";
 const B: &str = "1.1.1/1.1.1/1.1.2";
 
-fn usage(replica: &Replica) -> Usage {
-    replica.reader().usage(TENANT).unwrap()
-}
-
 #[test]
 fn an_atomic_command_is_all_or_nothing() {
     let mut replica = Replica::new();
     replica.op(append(A, "a"));
     replica.op(append(A, "b"));
-    let before = (usage(&replica), replica.rows().pairs);
+    let before = (replica.usage(), replica.rows().pairs);
     let ops = vec![
         append(A, "c"),
         append(A, "d"),
@@ -38,7 +32,7 @@ fn an_atomic_command_is_all_or_nothing() {
     assert_eq!(replica.text(A).as_deref(), Some("ab"));
     assert_eq!(replica.text(B), None);
     // Only the request id is new.
-    assert_eq!((usage(&replica), replica.rows().pairs), (before.0, before.1 + 1));
+    assert_eq!((replica.usage(), replica.rows().pairs), (before.0, before.1 + 1));
     assert_eq!(replica.op(append(A, "c")), ok(3, 1), "an aborted command uses no revision");
 }
 
@@ -56,19 +50,19 @@ fn usage_is_exact() {
         last_write_ms: 70,
         ..Usage::default()
     };
-    assert_eq!(usage(&replica), expected);
+    assert_eq!(replica.usage(), expected);
     assert_eq!((replica.reader().scrolls(), replica.reader().last_write_ms()), (3, 70));
     replica.run(80, command(vec![Op { phext: "other".into(), ..delete(A) }, write(B, "")]));
     let phexts = replica.reader().phexts(TENANT).unwrap().phexts;
     assert_eq!(phexts.len(), 1, "a phext without scrolls is gone");
     assert_eq!((phexts[0].scrolls, phexts[0].storage_bytes), (1, 5 + SCROLL_COST));
-    assert_eq!(usage(&replica).storage_bytes, 5 + SCROLL_COST);
+    assert_eq!(replica.usage().storage_bytes, 5 + SCROLL_COST);
     replica.run(90, command(vec![delete(A)]));
     let history_bytes = 9 + 3 * SCROLL_COST;
     let empty = Usage { revision: 6, last_write_ms: 90, history_bytes, ..Usage::default() };
-    assert_eq!(usage(&replica), empty, "revisions continue after all scrolls are deleted");
+    assert_eq!(replica.usage(), empty, "revisions continue after all scrolls are deleted");
     replica.reopen();
-    assert_eq!(usage(&replica), empty);
+    assert_eq!(replica.usage(), empty);
     assert_eq!(replica.reader().scrolls(), 0);
 }
 
@@ -83,7 +77,7 @@ fn a_scroll_keeps_the_time_of_its_creation_and_the_last_write_never_goes_back() 
     ] {
         replica.run(stamp_ms, command(vec![op]));
         let (header, _) = replica.reader().get(TENANT, PHEXT, &key(A)).unwrap().unwrap();
-        assert_eq!((header.created_ms, usage(&replica).last_write_ms), (created_ms, last_write_ms));
+        assert_eq!((header.created_ms, replica.usage().last_write_ms), (created_ms, last_write_ms));
     }
 }
 
@@ -165,7 +159,7 @@ fn malformed_commands_are_refused_and_change_nothing() {
         let results = replica.run(1, bad.clone()).results;
         assert_eq!(results, [refused(OpStatus::OpInvalid, 0)], "{bad:?}");
     }
-    assert_eq!(usage(&replica), Usage::default());
+    assert_eq!(replica.usage(), Usage::default());
     assert_eq!(replica.reader().scrolls(), 0);
 }
 
@@ -195,8 +189,7 @@ fn a_reply_states_which_concurrent_entries_it_may_show() {
     let mut write_index = move || replica.op(write(A, &replica.next.to_string()));
     write_index();
     let get = GetScroll { phext: PHEXT.into(), coordinate: key(A).into() };
-    let kind = Some(read_request::Kind::Get(get));
-    let request = ReadRequest { tenant: TENANT.into(), kind, ..ReadRequest::default() };
+    let request = request(read_request::Kind::Get(get));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for _ in 0..1_000 {

@@ -5,24 +5,19 @@ use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::read_reply::Kind as Reply;
 use ranch_proto::schema::read_request::Kind as Ask;
 use ranch_proto::schema::{
-    CountScrolls, ListChanges, ListDifferences, ListPhexts, Op, PhextCursor, ReadRequest,
-    ScanScrolls, ScopeRule,
+    CountScrolls, ListChanges, ListDifferences, ListPhexts, Op, PhextCursor, ScanScrolls,
 };
 
 use crate::support::*;
 
 /// The number of results and of pages of a read, for a scope with these patterns.
 fn read_all(replica: &Replica, scope: &[&str], mut ask: Ask) -> (u64, usize) {
-    let rule = |text: &&str| ScopeRule {
-        pattern: Pattern::parse(text).unwrap().to_wire(),
-        ..ScopeRule::default()
-    };
+    let scope: Vec<_> = scope.iter().map(|it| Pattern::parse(it).unwrap().to_wire()).collect();
+    let scope: Vec<_> = scope.iter().map(String::as_str).collect();
     let mut results = 0;
     for pages in 1..1_000 {
-        let (tenant, scope) = (TENANT.to_owned(), scope.iter().map(rule).collect());
-        let request = ReadRequest { tenant, scope, kind: Some(ask.clone()), ..Default::default() };
-        let (found, more) = match (&mut ask, replica.reader().read(&request).unwrap().kind.unwrap())
-        {
+        let reply = replica.answer_within(&scope, ask.clone());
+        let (found, more) = match (&mut ask, reply) {
             (Ask::Scan(next), Reply::Scan(page)) => {
                 next.after = page.next_after;
                 (page.scrolls.len() as u64, page.more)

@@ -11,7 +11,7 @@ use ranch_proto::schema::read_request::Kind as Ask;
 use ranch_proto::schema::{CountScrolls, ListDifferences, Op, ScanScrolls, Scroll, ScrollCount};
 use ranch_proto::scroll_counts::{CountedScroll, ScrollCounter};
 
-use crate::costs::{apply_all, ask, numbers, work};
+use crate::costs::{apply_all, numbers, work};
 use crate::support::*;
 
 const SCOPES: [&[&str]; 2] = [&[], &["f1/", "**/n7.md"]];
@@ -19,7 +19,9 @@ const SCOPES: [&[&str]; 2] = [&[], &["f1/", "**/n7.md"]];
 pub fn scan(replica: &Replica, scope: &[&str], scan: ScanScrolls) -> Vec<Scroll> {
     let (mut scan, mut scrolls) = (ScanScrolls { phext: PHEXT.into(), ..scan }, Vec::new());
     loop {
-        let Reply::Scan(page) = ask(replica, scope, Ask::Scan(scan.clone())) else { panic!() };
+        let Reply::Scan(page) = replica.answer_within(scope, Ask::Scan(scan.clone())) else {
+            panic!()
+        };
         scrolls.extend(page.scrolls);
         if !page.more {
             return scrolls;
@@ -34,7 +36,7 @@ fn counts(replica: &Replica, scope: &[&str], pattern: &str, limit: u32) -> Vec<S
     let mut request = CountScrolls { phext, pattern, components: 3, limit, ..Default::default() };
     let mut all: Vec<ScrollCount> = Vec::new();
     loop {
-        let Reply::Counts(page) = ask(replica, scope, Ask::Counts(request.clone())) else {
+        let Reply::Counts(page) = replica.answer_within(scope, Ask::Counts(request.clone())) else {
             panic!()
         };
         assert!(limit == 0 || page.counts.len() <= limit as usize);
@@ -59,7 +61,8 @@ fn differences(replica: &Replica, scope: &[&str], (at, until): (u64, u64)) -> Ve
         ListDifferences { phext: PHEXT.into(), at, until, limit: 50, ..Default::default() };
     let mut found = Vec::new();
     loop {
-        let Reply::Differences(page) = ask(replica, scope, Ask::Differences(list.clone())) else {
+        let Reply::Differences(page) = replica.answer_within(scope, Ask::Differences(list.clone()))
+        else {
             panic!()
         };
         found.extend(page.differences.iter().map(|it| it.coordinate.to_vec()));
@@ -68,10 +71,6 @@ fn differences(replica: &Replica, scope: &[&str], (at, until): (u64, u64)) -> Ve
         }
         list.after = page.next;
     }
-}
-
-fn revision(replica: &Replica) -> u64 {
-    replica.reader().usage(TENANT).unwrap().revision
 }
 
 /// The keys of a note with a link to each of these names, and those of the names.
@@ -146,7 +145,7 @@ fn differences_equal_those_of_two_scans() {
             let all = scan(&replica, scope, ScanScrolls { texts: true, ..ScanScrolls::default() });
             all.into_iter().map(|it| (it.coordinate.to_vec(), it.text)).collect::<BTreeMap<_, _>>()
         });
-        states.push((revision(&replica), texts));
+        states.push((replica.usage().revision, texts));
     }
     for (first, second) in [(1, 2), (2, 3), (2, 6), (4, 5), (7, 6), (3, 10), (8, 9), (9, 10)] {
         let ((at, before), (until, after)) = (&states[first], &states[second]);
@@ -212,7 +211,7 @@ fn ten_times_the_notes_take_the_same_work_after_a_write() {
         apply_all(&mut replica, (0..notes).map(note));
         replica.reader().maintain_search_index(TENANT);
         counts(&replica, &[], "*", 0);
-        let before = revision(&replica);
+        let before = replica.usage().revision;
         replica.op(write("f1/n100.md", "changed"));
         let links = ScanScrolls { link_keys: keys_of(&["n5.md"]), ..ScanScrolls::default() };
         [

@@ -102,14 +102,6 @@ fn an_installed_snapshot_replaces_all_rows_of_its_group() {
 }
 
 #[test]
-fn an_installed_snapshot_is_durable_at_once() {
-    let (source, mut target) = (source(), target());
-    pull(&source, &mut target);
-    target.crash();
-    assert_eq!(target.rows(), source.rows());
-}
-
-#[test]
 fn a_snapshot_shows_one_moment() {
     let (mut source, mut target) = (source(), target());
     let (before, store) = (source.rows(), Arc::clone(source.store()));

@@ -1,7 +1,7 @@
 //! Commands that arrive in parts: they run once and completely, or expire without a trace.
 
 use ranch_proto::schema::{
-    CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, ShardEntry, StagePart, Trial,
+    CommandResult, Idempotency, Op, OpStatus, Restored, ScanScrolls, StagePart, Trial,
 };
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_proto::{Command, CommandKind};
@@ -148,29 +148,6 @@ fn a_trial_predicts_a_refusal_and_changes_nothing() {
         let results = tried.run(1, command.clone()).results;
         untried.run(1, command);
         assert_eq!(predicted, if is_refused { results } else { Vec::new() });
-    }
-}
-
-#[test]
-fn a_crash_between_parts_loses_no_logged_part() {
-    let entries: Vec<ShardEntry> = [large(), large()]
-        .iter()
-        .flat_map(in_parts)
-        .zip(1..)
-        .map(|(command, stamp)| entry(stamp, vec![command]))
-        .collect();
-    let mut steady = Replica::new();
-    let expected = steady.apply(&entries);
-    for flushed in 0..entries.len() {
-        let mut shaken = Replica::new();
-        shaken.apply(&entries[..flushed]);
-        shaken.store().flush_and_publish().unwrap();
-        shaken.apply(&entries[flushed..]);
-        let next = usize::try_from(shaken.crash()).unwrap();
-        assert!(next >= flushed);
-        assert_eq!(shaken.apply(&entries[next..]), expected[next..]);
-        assert_eq!(shaken.rows(), steady.rows(), "flushed after {flushed}");
-        assert_eq!(shaken.text(A).unwrap().len(), 2 * LENGTH);
     }
 }
 

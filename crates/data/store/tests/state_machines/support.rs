@@ -8,12 +8,12 @@ use prost::Message;
 use ranch_proto::Command;
 use ranch_proto::coordinate::Coordinate;
 use ranch_proto::ids::GroupId;
-use ranch_proto::schema::LogId;
 use ranch_proto::schema::entry::Payload;
 use ranch_proto::schema::{
     CommandResult, Op, OpResult, OpStatus, ReadRequest, ShardEntry, op::Kind, read_reply,
     read_request,
 };
+use ranch_proto::schema::{LogId, ScopeRule, Usage};
 
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_raft::Entry;
@@ -100,6 +100,15 @@ impl Replica {
         Self { open, dir, options, next: 0 }
     }
 
+    /// A replica that has applied these entries in batches of `size`.
+    pub fn after(entries: &[ShardEntry], size: usize) -> Self {
+        let mut replica = Self::new();
+        for batch in entries.chunks(size) {
+            replica.apply(batch);
+        }
+        replica
+    }
+
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
@@ -131,7 +140,12 @@ impl Replica {
 
     /// Applies a command in an entry of its own.
     pub fn run(&mut self, stamp_ms: u64, command: Command) -> CommandResult {
-        self.apply(&[entry(stamp_ms, vec![command])]).remove(0).remove(0)
+        self.run_at(FORMATS.max, stamp_ms, command)
+    }
+
+    /// The same for a leader at this cluster version.
+    pub fn run_at(&mut self, version: u32, stamp_ms: u64, command: Command) -> CommandResult {
+        self.apply(&[ShardEntry { version, ..entry(stamp_ms, vec![command]) }]).remove(0).remove(0)
     }
 
     /// Applies an operation in a command of its own.
@@ -148,8 +162,18 @@ impl Replica {
 
     /// Answers a read of [`TENANT`].
     pub fn answer(&self, kind: read_request::Kind) -> read_reply::Kind {
-        let request = ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..Default::default() };
+        self.answer_within(&[], kind)
+    }
+
+    /// The same for a key whose scope has these patterns.
+    pub fn answer_within(&self, scope: &[&str], kind: read_request::Kind) -> read_reply::Kind {
+        let rule = |pattern: &&str| ScopeRule { pattern: (*pattern).into(), ..<_>::default() };
+        let request = ReadRequest { scope: scope.iter().map(rule).collect(), ..request(kind) };
         self.reader().read(&request).unwrap().kind.unwrap()
+    }
+
+    pub fn usage(&self) -> Usage {
+        self.reader().usage(TENANT).unwrap()
     }
 
     /// Closes the store regularly and opens it again. Nothing is lost.
@@ -272,6 +296,11 @@ pub fn leader_at(now_ms: u64) -> LeaderTime {
 /// An entry of the last cluster version that kept texts of up to 1 MiB in body rows.
 pub fn entry_without_text_rows(stamp_ms: u64, commands: Vec<Command>) -> ShardEntry {
     ShardEntry { version: Feature::TextRows.since() - 1, stamp_ms, commands, clock: None }
+}
+
+/// A read of [`TENANT`].
+pub fn request(kind: read_request::Kind) -> ReadRequest {
+    ReadRequest { tenant: TENANT.into(), kind: Some(kind), ..ReadRequest::default() }
 }
 
 pub fn key(coordinate: &str) -> Vec<u8> {

@@ -2,10 +2,9 @@
 
 use ranch_proto::Command;
 use ranch_proto::schema::{
-    AdvanceTenantMove, CommandResult, Idempotency, MetaStatus, MoveReason, MoveTenant, MovedRows,
-    Op, OpStatus, RestoreTenant, RestoredFrom, ShardEntry, TenantRecord,
-    advance_tenant_move::Step as Advance, get_version::At, meta_command::Action, move_step::Step,
-    range_op, tenant_move::Phase,
+    AdvanceTenantMove, CommandResult, Idempotency, MoveReason, MoveTenant, MovedRows, Op, OpStatus,
+    RestoreTenant, RestoredFrom, ShardEntry, TenantRecord, advance_tenant_move::Step as Advance,
+    get_version::At, meta_command::Action, move_step::Step, range_op, tenant_move::Phase,
 };
 use ranch_proto::stage::CommandParts;
 use ranch_proto::versions::Feature;
@@ -132,7 +131,7 @@ fn writes_during_the_copy_arrive_and_revisions_and_history_continue() {
     drop(rows);
     target.reopen();
     assert_eq!(ranch_store::audit(target.store(), GROUP).unwrap().problems, [""; 0]);
-    let arrived = target.reader().usage(TENANT).unwrap();
+    let arrived = target.usage();
     assert_eq!((arrived.scrolls, arrived.storage_bytes), (usage.scrolls, usage.storage_bytes));
     assert_eq!(target.reader().bytes(), target_bytes + source_bytes);
     assert!(target.text(B).is_none() && target.text("log/c") == Some(large));
@@ -374,7 +373,7 @@ fn copying() -> (Meta, AdvanceTenantMove) {
     meta.run(meta_support::add(TENANT, Vec::new()));
     let from = meta.directory().tenants[TENANT].shard;
     let to = from % 4 + 1;
-    assert_eq!(meta.run(move_to(to)).status(), MetaStatus::MetaOk);
+    meta.accepted(move_to(to));
     let mut attempt = AdvanceTenantMove { tenant: TENANT.into(), from, to, ..<_>::default() };
     advance(&mut meta, &attempt, Advance::Claim);
     attempt.attempt = meta.directory().tenant_moves[TENANT].attempt;

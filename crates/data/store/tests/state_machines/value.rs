@@ -1,9 +1,7 @@
 //! Stored rows: their bytes, which must never change, and malformed rows.
 
 use proptest::prelude::*;
-use ranch_proto::sizes::{
-    FIRST_LINE_MAX, PIECE_BYTES, SCROLL_MAX, WHOLE_MAX, name_cost, parts_of, scroll_cost,
-};
+use ranch_proto::sizes::{FIRST_LINE_MAX, PIECE_BYTES, SCROLL_MAX, WHOLE_MAX, name_cost, parts_of};
 use ranch_proto::{Coordinate, ScrollType};
 use ranch_store::value::{
     BodyRow, FileAttributes, HEADER_BYTES, HeaderRow, ScrollHeader, TextRows, ValueError,
@@ -215,11 +213,6 @@ fn damaged_rows_are_refused() {
     }
     let longer = [&body[..], b"!"].concat();
     assert_eq!(decode_body_row(&longer), Err(ValueError::Length { expected: 5, found: 6 }));
-}
-
-#[test]
-fn a_scroll_counts_its_bytes_and_64() {
-    assert_eq!([scroll_cost(0), scroll_cost(100)], [64, 164]);
 }
 
 #[test]

@@ -41,8 +41,14 @@ fn accepted(text: &str) -> Embedded {
     Embedded { vector: vector(text), is_rejected: false }
 }
 
-fn query_vector(query: &str) -> QueryVector {
-    QueryVector { model: OPTIONS.model, vector: vector(query), rules: 0 }
+fn by_meaning(query: &str) -> SearchScrolls {
+    SearchScrolls {
+        query: Some(Query::Any(query.into())),
+        limit: 10,
+        meaning: true,
+        query_vector: Some(QueryVector { model: OPTIONS.model, vector: vector(query), rules: 0 }),
+        ..SearchScrolls::default()
+    }
 }
 
 fn reconcile(replica: &mut Replica) {
@@ -72,14 +78,7 @@ fn count(replica: &Replica) -> u64 {
 
 /// The excerpts of the results, and the number of pending scrolls.
 fn search(replica: &Replica, query: &str) -> (Vec<String>, u64) {
-    let request = SearchScrolls {
-        query: Some(Query::Any(query.into())),
-        limit: 10,
-        meaning: true,
-        query_vector: Some(query_vector(query)),
-        ..SearchScrolls::default()
-    };
-    let reply = replica.reader().search(TENANT, &request, 0, &|| true).unwrap();
+    let reply = replica.reader().search(TENANT, &by_meaning(query), 0, &|| true).unwrap();
     (reply.hits.iter().map(|hit| hit.parts.concat()).collect(), reply.meaning.unwrap().pending)
 }
 
@@ -119,12 +118,7 @@ fn a_copied_vector_tells_a_scoped_key_nothing() {
     let mut replica = with(vec![write("hidden/x", "apple")]);
     replica.run(2, command(vec![write("own/guess", "apple")]));
     reconcile(&mut replica);
-    let request = SearchScrolls {
-        query: Some(Query::Any("avocado".into())),
-        meaning: true,
-        query_vector: Some(query_vector("avocado")),
-        ..SearchScrolls::default()
-    };
+    let request = by_meaning("avocado");
     let pattern = ranch_proto::Pattern::parse("own/").unwrap().to_wire();
     let rule = ranch_proto::schema::ScopeRule { pattern, ..Default::default() };
     let reader = replica.reader().within(&[rule]).unwrap();
@@ -143,14 +137,8 @@ fn a_packed_copy_changes_no_result_and_ends_with_an_erasure() {
     let results = |replica: &Replica| {
         let searches = [("avocado", "*"), ("berry", "n/"), ("cat", "m/"), ("date", "n/7")];
         searches.map(|(query, pattern)| {
-            let request = SearchScrolls {
-                query: Some(Query::Any(query.into())),
-                pattern: ranch_proto::Pattern::parse(pattern).unwrap().to_wire(),
-                limit: 100,
-                meaning: true,
-                query_vector: Some(query_vector(query)),
-                ..SearchScrolls::default()
-            };
+            let pattern = ranch_proto::Pattern::parse(pattern).unwrap().to_wire();
+            let request = SearchScrolls { pattern, limit: 100, ..by_meaning(query) };
             replica.reader().search(TENANT, &request, 0, &|| true).unwrap()
         })
     };
