@@ -115,7 +115,7 @@ impl Handles {
             Arc::new(Storage { dir: dir.clone(), log, store: store.clone(), disk, damage });
         let feed = MetaFeed::new(SharedDirectory::default());
         feed.set_freshness(Freshness::Behind);
-        let leaders = LeaderTracker::new();
+        let leaders = LeaderTracker::default();
         let groups = Arc::new(Groups::new(node, leaders.clone()));
         let cluster = Arc::new(Cluster { node, links: links.clone(), feed: feed.clone(), leaders });
 

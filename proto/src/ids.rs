@@ -1,14 +1,12 @@
 //! Identifiers. Each has its own type, so that they cannot be confused.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 /// Length of the id by which a certificate is revoked.
 pub const CERTIFICATE_ID_BYTES: usize = 16;
 
 /// A Raft group: 0 is the meta group, all others are shards.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct GroupId(pub u32);
 
 impl GroupId {
@@ -16,25 +14,14 @@ impl GroupId {
     pub const META: Self = Self(0);
 }
 
-impl fmt::Display for GroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// A node, by its id in `ranch.toml`. Never 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct NodeId(pub u32);
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// A replica of a group: `node << 32 | incarnation`. A node that lost its data returns with the
 /// next incarnation, so a replica id never has two histories.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}.{}", self.node(), self.incarnation())]
 pub struct ReplicaId(pub u64);
 
 impl ReplicaId {
@@ -53,12 +40,6 @@ impl ReplicaId {
     #[must_use]
     pub fn incarnation(self) -> u32 {
         self.0 as u32
-    }
-}
-
-impl fmt::Display for ReplicaId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.node(), self.incarnation())
     }
 }
 

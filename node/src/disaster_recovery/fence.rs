@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::error::NodeError;
-use crate::storage::identity::{file_error, replace_file};
+use crate::storage::identity::{file_error, write_toml};
 
 const FILE: &str = "recovery.toml";
 /// Version 2 has `planned_ms`. Only recoveries that raise the cluster version to 5 write it.
@@ -141,8 +141,7 @@ impl Fence {
         let mut state = self.state();
         change(&mut state);
         if state != *self.state.borrow() {
-            // A struct of numbers always has a TOML form.
-            replace_file(&self.path, toml::to_string(&state).unwrap_or_default().as_bytes())?;
+            write_toml(&self.path, &state)?;
             self.state.send_replace(state);
         }
         Ok(())

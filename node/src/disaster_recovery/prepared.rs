@@ -17,7 +17,7 @@ use super::witness::Witness;
 use super::{Recovery, plan, survey};
 use crate::calls::now_ms;
 use crate::error::NodeError;
-use crate::storage::identity::{file_error, replace_file};
+use crate::storage::identity::{file_error, write_toml};
 
 pub(super) const FILE: &str = "recovery-plan.toml";
 const VERSION: u32 = 1;
@@ -75,8 +75,7 @@ impl PreparedPlan {
     }
 
     pub(super) fn store(&self, dir: &Path) -> Result<(), NodeError> {
-        // A struct of numbers always has a TOML form.
-        replace_file(&dir.join(FILE), toml::to_string(self).unwrap_or_default().as_bytes())
+        write_toml(&dir.join(FILE), self)
     }
 
     /// Deletes the plan durably. Returns false if there was none.

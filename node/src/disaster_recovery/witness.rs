@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::fence::FenceState;
 use crate::calls::now_ms;
 use crate::error::NodeError;
-use crate::storage::identity::replace_file;
+use crate::storage::identity::write_toml;
 
 const FILE: &str = "served.toml";
 /// Milliseconds by which a message can be late, and so seem to be from after a plan.
@@ -84,8 +84,7 @@ impl Witness {
     pub(super) fn store(&self, dir: &Path) -> Result<(), NodeError> {
         let served = self.served();
         if served != self.state.lock().stored {
-            // A struct of numbers always has a TOML form.
-            replace_file(&dir.join(FILE), toml::to_string(&served).unwrap_or_default().as_bytes())?;
+            write_toml(&dir.join(FILE), &served)?;
             self.state.lock().stored = served;
         }
         Ok(())

@@ -14,7 +14,7 @@ use ranch_proto::{GroupId, NodeId, ReplicaId};
 use tokio::sync::watch;
 
 /// Cheap to clone; all clones share one state.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct LeaderTracker {
     table: Arc<LeaderTable>,
     changes: watch::Sender<u64>,
@@ -26,16 +26,6 @@ pub(crate) struct LeaderTracker {
 }
 
 impl LeaderTracker {
-    pub(crate) fn new() -> Self {
-        Self {
-            table: Arc::default(),
-            changes: watch::Sender::new(0),
-            observed: Arc::default(),
-            reported: Arc::default(),
-            elections: Arc::default(),
-        }
-    }
-
     /// The table that requests are routed by.
     pub(crate) fn table(&self) -> &Arc<LeaderTable> {
         &self.table
@@ -161,7 +151,7 @@ mod tests {
 
     #[test]
     fn learns_leaders_of_groups_without_a_replica_here() {
-        let tracker = LeaderTracker::new();
+        let tracker = LeaderTracker::default();
         tracker.observe(GroupId(1), 4, Some(NodeId(1)));
         let mut changes = tracker.changes();
         changes.mark_unchanged();
@@ -182,7 +172,7 @@ mod tests {
 
     #[test]
     fn tasks_still_find_a_leader_after_a_timeout_of_the_router() {
-        let (tracker, group, node) = (LeaderTracker::new(), GroupId(1), NodeId(2));
+        let (tracker, group, node) = (LeaderTracker::default(), GroupId(1), NodeId(2));
         tracker.observe(group, 1, Some(node));
         tracker.table().invalidate(group, node);
         assert_eq!(tracker.leader(group), Some(node));

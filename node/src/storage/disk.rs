@@ -23,6 +23,7 @@ use rustix::io::Errno;
 use tokio::sync::Notify;
 
 use crate::error::NodeError;
+use crate::storage::identity::file_error;
 
 /// Time between two measurements.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -82,10 +83,7 @@ impl Disk {
     /// Starts to watch the disk of `dir`, with a reserve of up to `reserve_max` bytes.
     pub(crate) fn watch(dir: &Path, reserve_max: u64) -> Result<Arc<Self>, NodeError> {
         let disk = Arc::new(Self { level: AtomicU8::new(Level::Free as u8), ..Self::default() });
-        let failed = |action| {
-            let path = dir.to_owned();
-            move |source| NodeError::File { action, path, source }
-        };
+        let failed = |action| file_error(action, dir);
         fs::create_dir_all(dir).map_err(failed("create"))?;
         let (dir_owned, file) = (dir.to_owned(), dir.join(FILE));
         let mut watcher = Watcher {

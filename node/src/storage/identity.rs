@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ranch_platform::atomic_file;
 use ranch_proto::{NodeId, hex};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::NodeError;
@@ -102,21 +103,12 @@ impl Identity {
     }
 
     fn read(path: PathBuf) -> Result<Self, NodeError> {
-        let text = fs::read(&path).map_err(file_error("read", &path))?;
-        let damaged = |detail: String| NodeError::Identity { path: path.clone(), detail };
-        // Only the parser's message: the full text quotes the file over several lines.
-        let parsed = toml::from_slice::<IdentityFile>(&text);
-        let file = parsed.map_err(|error| damaged(error.message().to_owned()))?;
-        if file.version != VERSION {
-            let found = file.version;
-            return Err(NodeError::IdentityVersion { path, found, known: VERSION });
-        }
-        let bytes = |text: &str| {
-            hex::decode(text).map(Bytes::from).ok_or_else(|| damaged("bad hex digits".to_owned()))
-        };
+        let file = read_toml(&path, VERSION, |file: &IdentityFile| file.version)?;
+        let damaged =
+            || NodeError::Identity { path: path.clone(), detail: "bad hex digits".to_owned() };
+        let bytes = |text: &str| hex::decode(text).map(Bytes::from).ok_or_else(damaged);
         let (boot_nonce, cluster_id) = (bytes(&file.boot_nonce)?, bytes(&file.cluster_id)?);
-        let (node, incarnation) = (file.node, file.incarnation);
-        let settled = file.settled;
+        let IdentityFile { node, incarnation, settled, .. } = file;
         Ok(Self { path, node, incarnation, boot_nonce, cluster_id, settled })
     }
 
@@ -130,10 +122,32 @@ impl Identity {
             cluster_id: hex::encode(&self.cluster_id),
             settled: self.settled,
         };
-        // A struct of numbers and strings always has a TOML form.
-        let text = toml::to_string(&file).unwrap_or_default();
-        replace_file(&self.path, text.as_bytes())
+        write_toml(&self.path, &file)
     }
+}
+
+/// Reads a file whose damage means a loss of the node's data. It must have the version `known`.
+pub(super) fn read_toml<T: DeserializeOwned>(
+    path: &Path,
+    known: u32,
+    version: fn(&T) -> u32,
+) -> Result<T, NodeError> {
+    let bytes = fs::read(path).map_err(file_error("read", path))?;
+    // Only the parser's message: the full text quotes the file over several lines.
+    let damaged = |error: toml::de::Error| NodeError::Identity {
+        path: path.to_owned(),
+        detail: error.message().to_owned(),
+    };
+    let file = toml::from_slice(&bytes).map_err(damaged)?;
+    match version(&file) {
+        found if found == known => Ok(file),
+        found => Err(NodeError::IdentityVersion { path: path.to_owned(), found, known }),
+    }
+}
+
+/// As [`replace_file`], for a struct of numbers and strings, which always has a TOML form.
+pub(crate) fn write_toml(path: &Path, file: &impl Serialize) -> Result<(), NodeError> {
+    replace_file(path, toml::to_string(file).unwrap_or_default().as_bytes())
 }
 
 /// Replaces a file atomically and durably: after a crash it is either the old one or the new one.

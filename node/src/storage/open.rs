@@ -15,7 +15,7 @@ use ranch_store::{StateOptions, StateStore};
 use crate::error::NodeError;
 use crate::options::{NodeOptions, mib};
 use crate::storage::disk::Disk;
-use crate::storage::identity::Identity;
+use crate::storage::identity::{Identity, file_error};
 use crate::storage::recovery::{DataRecovery, check_marker};
 use crate::storage::replica_manifest::ReplicaManifest;
 
@@ -38,11 +38,7 @@ pub(crate) async fn open_data(
     let dir = &options.node.data_dir;
     let (node, addr) = (NodeId(options.node.id), options.node.addr.as_str());
     let recovery = DataRecovery { node, addr, dir, links, disk: &disk };
-    recovery.free_space().map_err(|source| NodeError::File {
-        action: "remove what was set aside in",
-        path: dir.clone(),
-        source,
-    })?;
+    recovery.free_space().map_err(file_error("remove what was set aside in", dir))?;
     let data = loop {
         let opened = match check_marker(dir) {
             Ok(()) => open_with_space(options, &recovery).await,

@@ -61,16 +61,12 @@ impl DataRecovery<'_> {
         let Some(loss) = error.data_loss().filter(|_| !is_alone) else { return Err(error) };
         tracing::error!("{error}");
         self.wait_for_majorities(&loss).await?;
-        self.set_aside(&loss).map_err(|source| self.file_error("set aside", source))?;
+        self.set_aside(&loss).map_err(file_error("set aside", self.dir))?;
         tracing::warn!(
             "this node comes back empty under a new incarnation, because {loss}; its old data is \
              kept in `{ASIDE}` of its data directory until the disk is full"
         );
         Ok(())
-    }
-
-    fn file_error(&self, action: &'static str, source: io::Error) -> NodeError {
-        NodeError::File { action, path: self.dir.to_owned(), source }
     }
 
     async fn wait_for_majorities(&self, loss: &str) -> Result<(), NodeError> {

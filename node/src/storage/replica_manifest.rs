@@ -7,7 +7,6 @@
 //! this, because this node's copy of it may be older than the databases.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
@@ -15,7 +14,7 @@ use ranch_proto::{GroupId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
 use crate::error::NodeError;
-use crate::storage::identity::replace_file;
+use crate::storage::identity::{read_toml, write_toml};
 
 const FILE: &str = "replicas.toml";
 const VERSION: u32 = 1;
@@ -160,25 +159,14 @@ impl ReplicaManifest {
         let mut entries = self.entries.lock();
         let mut changed = entries.clone();
         change(&mut changed);
-        replace_file(&self.path, render(&changed).as_bytes())?;
+        write_toml(&self.path, &to_file(&changed))?;
         *entries = changed;
         Ok(())
     }
 }
 
 fn read(path: &Path) -> Result<BTreeMap<GroupId, Entry>, NodeError> {
-    let damaged = |detail: String| NodeError::Identity { path: path.to_owned(), detail };
-    let bytes = fs::read(path).map_err(|source| NodeError::File {
-        action: "read",
-        path: path.to_owned(),
-        source,
-    })?;
-    let parsed = toml::from_slice::<ManifestFile>(&bytes);
-    let file = parsed.map_err(|error| damaged(error.message().to_owned()))?;
-    if file.version != VERSION {
-        let (path, found) = (path.to_owned(), file.version);
-        return Err(NodeError::IdentityVersion { path, found, known: VERSION });
-    }
+    let file = read_toml(path, VERSION, |file: &ManifestFile| file.version)?;
     let entries = file.shards.into_iter().map(|entry| {
         let replica = |id: u64| (id != 0).then_some(ReplicaId(id));
         let epoch = entry.epoch;
@@ -188,20 +176,20 @@ fn read(path: &Path) -> Result<BTreeMap<GroupId, Entry>, NodeError> {
     Ok(entries.collect())
 }
 
-fn render(entries: &BTreeMap<GroupId, Entry>) -> String {
+fn to_file(entries: &BTreeMap<GroupId, Entry>) -> ManifestFile {
     let shards = entries.iter().map(|(group, entry)| ShardEntry {
         id: group.0,
         replica: entry.local.map_or(0, |local| local.replica.0),
         epoch: entry.local.map_or(0, |local| local.epoch),
         tombstone: entry.tombstone.map_or(0, |replica| replica.0),
     });
-    // A struct of numbers always has a TOML form.
-    toml::to_string(&ManifestFile { version: VERSION, shards: shards.collect() })
-        .unwrap_or_default()
+    ManifestFile { version: VERSION, shards: shards.collect() }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use ranch_proto::NodeId;
 

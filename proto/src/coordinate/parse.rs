@@ -2,7 +2,6 @@
 //! request has one.
 
 use std::borrow::Cow;
-use std::fmt;
 
 use super::component::{COMPONENTS_MAX, Component, number};
 use super::path::{self, PATH_MARK, PathCoordinate, PathError};
@@ -16,7 +15,8 @@ const ESCAPES: [(&str, char); 5] =
 const QUOTED_CHARS_MAX: usize = 80;
 
 /// A user's text in an error message: shortened if necessary, and escaped when printed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{_0:?}")]
 pub struct BoundedText(String);
 
 impl BoundedText {
@@ -31,12 +31,6 @@ impl BoundedText {
     /// Whether the text is a valid path after [`PATH_MARK`], and consists of numbers.
     pub(super) fn is_numeric_path(&self) -> bool {
         path::looks_numeric(&self.0) && path::check(&self.0).is_ok()
-    }
-}
-
-impl fmt::Display for BoundedText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
     }
 }
 

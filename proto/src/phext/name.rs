@@ -1,7 +1,5 @@
 //! Names of phexts.
 
-use std::fmt;
-
 /// The phext that a request uses if it names no phext.
 pub const DEFAULT_PHEXT: &str = "index";
 /// Maximum length of a name, in bytes.
@@ -9,7 +7,7 @@ pub const PHEXT_NAME_BYTES_MAX: usize = 200;
 
 /// A valid name of a phext: 1 to 200 bytes without `/`, `\`, `..` and control characters. Keys rely
 /// on names without NUL.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct PhextName(String);
 
 /// Why a text is not a valid name.
@@ -83,11 +81,5 @@ impl Default for PhextName {
 impl AsRef<str> for PhextName {
     fn as_ref(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for PhextName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }

@@ -156,33 +156,20 @@ impl From<io::Error> for EngineError {
 }
 
 /// A record of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum DamagedRow {
-    /// The format of the store.
+    #[display("the format row")]
     Format,
-    /// A group's vote.
+    #[display("the vote of group {_0}")]
     Vote(GroupId),
-    /// Log id of a group's last purged entry.
+    #[display("the purged log id of group {_0}")]
     Purged(GroupId),
-    /// Log id of a group's last committed entry.
+    #[display("the committed log id of group {_0}")]
     Committed(GroupId),
-    /// An entry, by its index.
+    #[display("entry {_1} of group {_0}")]
     Entry(GroupId, u64),
-    /// A row with an unknown key.
+    #[display("a key")]
     Key,
-}
-
-impl std::fmt::Display for DamagedRow {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Format => f.write_str("the format row"),
-            Self::Vote(group) => write!(f, "the vote of group {group}"),
-            Self::Purged(group) => write!(f, "the purged log id of group {group}"),
-            Self::Committed(group) => write!(f, "the committed log id of group {group}"),
-            Self::Entry(group, index) => write!(f, "entry {index} of group {group}"),
-            Self::Key => f.write_str("a key"),
-        }
-    }
 }
 
 impl LogError {

@@ -2,8 +2,7 @@
 //! has diverged.
 //!
 //! All kinds of rows are compared, since only log entries create them: totals, request ids,
-//! uploads, the clock and the membership as well as scrolls. A kind that may differ between
-//! replicas would have to be excluded in [`is_compared`], and nowhere else.
+//! uploads, the clock and the membership as well as scrolls.
 //!
 //! Caches hide damaged files. So the hash begins a [`Flush`] at its index, and reads the rows from
 //! the disk. If that fails, it reads a database snapshot, and a [`FileCheck`] reads the same rows
@@ -78,11 +77,6 @@ pub enum HashAt {
     Behind(u64),
     /// The group has no open state machine here, or the rate limiter stopped the work.
     Stopped,
-}
-
-/// Whether replicas must have the same rows of a kind.
-const fn is_compared(_kind: u8) -> bool {
-    true
 }
 
 /// Hashes the rows of `group` as they are when exactly `index` is applied. Waits for that index for
@@ -198,9 +192,7 @@ fn hash_rows(
     let (mut bytes, mut audit_size, mut next) = (0, 0, Vec::new());
     flushed.unwrap_or(snapshot).for_each_uncached(bounds.clone(), |key, value| {
         let kind = *key.get(KIND_AT).ok_or(StateError::Row { what: "unknown" })?;
-        if is_compared(kind) {
-            hashers.entry(kind).or_default().add(key, value);
-        }
+        hashers.entry(kind).or_default().add(key, value);
         if slice.is_none() || kind == Kind::Part as u8 {
             auditor.add(key, value);
         } else if let Some((Kind::Usage, tenant)) = keys::tenant_of(key) {
