@@ -6,7 +6,6 @@ use ranch_proto::schema::{
     read_request,
 };
 use ranch_proto::{Command, CommandKind};
-use ranch_store::keys::{self};
 
 use crate::support::{Replica, TENANT, entry, write};
 

@@ -81,7 +81,7 @@ fn assert_sizes(replica: &Replica) {
         let all = sum(&scrolls);
         // A request can continue at any scroll, also one that another replica has reached.
         for progress in [None, Some(sum(&scrolls[..scrolls.len() / 3]))] {
-            let continued = MeasurePhext { progress, ..request(Subject::Text, &[]) };
+            let continued = MeasurePhext { progress, ..measuring(Subject::Text, &[]) };
             let size = measure(replica, scope, continued);
             let expected = (all.scrolls, all.text_bytes + all.delimiters);
             assert_eq!((size.scrolls, size.bytes), expected, "{scope:?}");

@@ -7,7 +7,7 @@ use ranch_proto::schema::{MetaCommand, MetaEntry, MetaIdempotency, MetaResult, M
 use ranch_proto::versions::FORMATS;
 use ranch_store::{IDEMPOTENCY_MS, MetaPreview, STEP_MAX_MS};
 
-use crate::meta_support::{Meta, add, bootstrap, command, entry, key};
+use crate::meta_support::{Meta, add, bootstrap, command, key};
 use crate::support::{log_id, rows};
 
 fn current() -> Meta {

@@ -1,6 +1,5 @@
 //! R16: the grants of OAuth clients end with their keys, do not return, and are limited in number.
 
-use prost::Message;
 use ranch_proto::grant::{COUNTED_MS, GRANTS_MAX};
 use ranch_proto::schema::{
     AddGrant, KeyRecord, PutTenant, Recover, RenewGrant, RestoreTenant, RestoredFrom, Role,
