@@ -3,3 +3,4 @@
 pub(crate) mod compression;
 pub(crate) mod known_length;
 pub(crate) mod output;
+pub(crate) mod streamed;

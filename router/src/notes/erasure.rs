@@ -36,8 +36,7 @@ impl OtherReading {
                 ..ScanScrolls::default()
             };
             let mut pages = Pages::new(call, caller, scan, Some(own.len() as u64 + 1))?;
-            loop {
-                let page = pages.next().await?;
+            while let Some(page) = pages.try_next().await? {
                 if page.scrolls.iter().any(|it| !own.contains(&Some(it.coordinate.to_vec()))) {
                     let given = self.pattern.to_string();
                     return Err(if self.is_ruled_out {
@@ -45,9 +44,6 @@ impl OtherReading {
                     } else {
                         ApiError::NotOneScroll { given }
                     });
-                }
-                if page.last {
-                    break;
                 }
             }
         }

@@ -4,15 +4,15 @@
 //! Pages are read one after the other. So a listing may include some of the writes made meanwhile
 //! and not others, but each scroll is consistent and the order is always right.
 
-use futures_util::{Stream, stream};
 use http::header::HeaderValue;
 use ranch_proto::Coordinate;
 use ranch_proto::schema::{ScanScrolls, Scroll, read_reply, read_request};
 use ranch_proto::sizes::{SCROLL_MAX, parts_of};
 
 use crate::forwarding::response::output::Output;
+use crate::forwarding::response::streamed;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
-use crate::http::response::{self, Response};
+use crate::http::response::{JSON, Response};
 use crate::notes::source::Source;
 
 /// Page size in bytes, unless the scan has its own limit. Decoded and rendered, a page is several
@@ -79,6 +79,14 @@ impl Pages {
         };
         let last = self.ended && self.rest.as_slice().is_empty();
         Ok(Page { scrolls, applied: self.applied, last, cut: last && self.cut })
+    }
+
+    /// As [`Pages::next`], but `None` after the end.
+    pub async fn try_next(&mut self) -> Result<Option<Page>, ForwardError> {
+        if self.ended && self.rest.as_slice().is_empty() {
+            return Ok(None);
+        }
+        self.next().await.map(Some)
     }
 
     /// Reads a page from the shard.
@@ -154,65 +162,41 @@ pub struct Page {
     pub cut: bool,
 }
 
-/// Formats scrolls for a response.
-pub trait Render: Send + 'static {
-    /// Writes the start of the response.
-    fn begin(&mut self, out: &mut Output);
-    /// Writes one scroll.
-    ///
-    /// # Errors
-    /// If the scroll is malformed. This aborts the response.
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError>;
-    /// Writes the end of the response. `cut` is true if the limit has cut off further scrolls.
-    fn end(&mut self, cut: bool, out: &mut Output);
-}
-
-/// A response that is rendered page by page while it is sent. The first page is read before the
-/// status is decided.
+/// Responds with `head`, the rendered scrolls, and the text of `tail`. In JSON, commas separate the
+/// scrolls. The first page is read before the status is decided.
+///
+/// `tail` gets the number of scrolls for which anything was written, and the last one's coordinate
+/// if the limit has cut off further scrolls.
 pub async fn respond(
     mut pages: Pages,
     content_type: HeaderValue,
-    mut render: impl Render,
+    head: String,
+    render: impl Fn(&Scroll, String, &mut Output) -> Result<(), ForwardError> + Send + 'static,
+    tail: impl FnOnce(u64, Option<String>) -> String + Send + 'static,
 ) -> Result<Response, ApiError> {
-    let first = pages.next().await?;
-    let applied = first.applied;
-    let mut start = Output::default();
-    render.begin(&mut start);
-    let start = rendered(&mut render, &first, start)?;
-    let mut response = if first.last {
-        start.into_response(content_type)
-    } else {
-        response::pieces(content_type, start.followed_by(rest(pages, render)))
-    };
-    response::mark_stale(&mut response, applied);
-    Ok(response)
-}
-
-/// One output for each further page.
-fn rest(
-    pages: Pages,
-    render: impl Render,
-) -> impl Stream<Item = Result<Output, ForwardError>> + Send + 'static {
-    stream::try_unfold(Some((pages, render)), |walk| async move {
-        let Some((mut pages, mut render)) = walk else { return Ok(None) };
-        let page = pages.next().await?;
-        let output = rendered(&mut render, &page, Output::default())?;
-        Ok(Some((output, (!page.last).then_some((pages, render)))))
+    let is_json = content_type == JSON;
+    streamed::respond(content_type, move |mut body| async move {
+        body.write(&head);
+        let (mut count, mut last) = (0, None);
+        loop {
+            let page = pages.next().await?;
+            body.applied = page.applied;
+            for scroll in page.scrolls {
+                let out = if is_json { body.element() } else { &mut body.out };
+                let (before, at) = (out.size(), coordinate(&scroll)?);
+                render(&scroll, at.to_string(), out)?;
+                count += u64::from(out.size() > before);
+                last = Some(at);
+            }
+            if page.last {
+                body.write(&tail(count, last.filter(|_| page.cut).map(|at| at.to_string())));
+                body.finish().await;
+                return Ok(());
+            }
+            body.send().await;
+        }
     })
-}
-
-fn rendered(
-    render: &mut impl Render,
-    page: &Page,
-    mut out: Output,
-) -> Result<Output, ForwardError> {
-    for scroll in &page.scrolls {
-        render.scroll(scroll, &mut out)?;
-    }
-    if page.last {
-        render.end(page.cut, &mut out);
-    }
-    Ok(out)
+    .await
 }
 
 /// Decodes the coordinate of a scroll.

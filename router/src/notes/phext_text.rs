@@ -1,63 +1,52 @@
 //! Writes scrolls as phext text, piece by piece.
 
+use std::pin::pin;
+
+use async_fn_stream::try_fn_stream;
 use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt as _};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::DELIMITERS;
 use ranch_proto::schema::Scroll;
 
 use crate::forwarding::ForwardError;
-use crate::notes::pages::{self};
+use crate::notes::pages;
 
-/// Bytes of a chunk, except the last.
-pub const PIECE_BYTES: usize = 64 * 1024;
+/// Size of each piece except the last, in bytes.
+const PIECE_BYTES: usize = 64 << 10;
 
-/// Joins scrolls with the delimiters between them, a chunk at a time.
-pub struct Writer {
-    at: [u32; 9],
-    next: Option<([u32; 9], Bytes)>,
-}
-
-impl Writer {
-    /// A writer at the start of a phext.
-    pub fn new() -> Self {
-        Self { at: [1; 9], next: None }
-    }
-
-    /// Takes the next scroll. The previous one must have been written.
-    ///
-    /// # Errors
-    /// [`ForwardError::InvalidReply`] if it is out of order.
-    pub fn put(&mut self, coordinate: [u32; 9], text: Bytes) -> Result<(), ForwardError> {
-        if coordinate < self.at {
-            return Err(ForwardError::InvalidReply);
-        }
-        self.next = Some((coordinate, text));
-        Ok(())
-    }
-
-    /// Writes more of the current scroll. Returns whether `out` is a complete chunk.
-    pub fn advance(&mut self, out: &mut Vec<u8>) -> bool {
-        let Some((coordinate, text)) = &mut self.next else { return out.len() >= PIECE_BYTES };
-        while let Some(dimension) = (0..9).find(|&index| self.at[index] != coordinate[index]) {
-            let room = PIECE_BYTES.saturating_sub(out.len());
-            if room == 0 {
-                return true;
+/// Joins texts with the delimiters between their coordinates, which must be in order.
+pub fn encode(
+    scrolls: impl Stream<Item = Result<([u32; 9], Bytes), ForwardError>>,
+) -> impl Stream<Item = Result<Bytes, ForwardError>> {
+    try_fn_stream(|pieces| async move {
+        let (mut scrolls, mut at, mut out) = (pin!(scrolls), [1; 9], Vec::new());
+        while let Some((coordinate, mut text)) = scrolls.try_next().await? {
+            if coordinate < at {
+                return Err(ForwardError::InvalidReply);
             }
-            // Scrolls come in order, which `put` checks, so the first component that differs is
-            // larger.
-            let missing = coordinate[dimension].saturating_sub(self.at[dimension]);
-            let run = missing.min(room as u32);
-            out.resize(out.len() + run as usize, DELIMITERS[dimension]);
-            self.at[dimension] += run;
-            self.at[dimension + 1..].fill(1);
+            while at != coordinate || !text.is_empty() {
+                let room = PIECE_BYTES - out.len();
+                if let Some(dimension) = (0..9).find(|&index| at[index] != coordinate[index]) {
+                    // A component of 0 is invalid, and could not be reached.
+                    let missing = coordinate[dimension].checked_sub(at[dimension]);
+                    let run = missing.ok_or(ForwardError::InvalidReply)?.min(room as u32);
+                    out.resize(out.len() + run as usize, DELIMITERS[dimension]);
+                    at[dimension] += run;
+                    at[dimension + 1..].fill(1);
+                } else {
+                    out.extend_from_slice(&text.split_to(room.min(text.len())));
+                }
+                if out.len() == PIECE_BYTES {
+                    pieces.emit(Bytes::from(std::mem::take(&mut out))).await;
+                }
+            }
         }
-        let room = PIECE_BYTES.saturating_sub(out.len());
-        out.extend_from_slice(&text.split_to(room.min(text.len())));
-        if text.is_empty() {
-            self.next = None;
+        if !out.is_empty() {
+            pieces.emit(out.into()).await;
         }
-        out.len() >= PIECE_BYTES
-    }
+        Ok(())
+    })
 }
 
 /// The coordinate of a scroll that phext text can represent.
@@ -70,21 +59,13 @@ pub fn numeric(scroll: &Scroll) -> Result<[u32; 9], ForwardError> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::{FutureExt as _, stream};
+
     use super::*;
 
-    fn pieces(scrolls: &[([u32; 9], &str)]) -> Vec<Vec<u8>> {
-        let mut writer = Writer::new();
-        let (mut pieces, mut out) = (Vec::new(), Vec::new());
-        for (coordinate, text) in scrolls {
-            writer.next = Some((*coordinate, Bytes::copy_from_slice(text.as_bytes())));
-            while writer.next.is_some() {
-                if writer.advance(&mut out) {
-                    pieces.push(std::mem::take(&mut out));
-                }
-            }
-        }
-        pieces.push(out);
-        pieces
+    fn pieces(scrolls: &[([u32; 9], &'static str)]) -> Vec<Bytes> {
+        let scrolls = scrolls.iter().map(|&(coordinate, text)| Ok((coordinate, Bytes::from(text))));
+        encode(stream::iter(scrolls)).try_collect().now_or_never().unwrap().unwrap()
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The JSON of the endpoints for a whole phext. Routers stream these responses piece by piece,
-//! without building these types. `tests/api/openapi.rs` checks that the responses match the types.
+//! mostly without these types. `tests/api/openapi.rs` checks that the responses match the types.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// An element of `json-export`.
@@ -26,7 +26,7 @@ pub struct Seed {
     pub scrolls: u64,
 }
 
-#[derive(Clone, Debug, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub struct ScrollHash {
     pub coordinate: String,
     pub hash: String,

@@ -21,7 +21,6 @@ pub struct Spool {
 
 /// A buffer that is being read.
 pub struct SpoolReader {
-    bytes: u64,
     left: u64,
     memory: Option<Bytes>,
     file: Option<File>,
@@ -61,21 +60,16 @@ impl Spool {
     pub async fn into_reader(mut self) -> Result<SpoolReader, ForwardError> {
         if self.file.is_none() {
             let memory = Some(Bytes::from(self.memory));
-            return Ok(SpoolReader { bytes: self.bytes, left: 0, memory, file: None });
+            return Ok(SpoolReader { left: 0, memory, file: None });
         }
         self.spill().await?;
         let Some(mut file) = self.file.take() else { return Err(ForwardError::InvalidReply) };
         let file = blocking(move || file.rewind().map(|()| file)).await?;
-        Ok(SpoolReader { bytes: self.bytes, left: self.bytes, memory: None, file: Some(file) })
+        Ok(SpoolReader { left: self.bytes, memory: None, file: Some(file) })
     }
 }
 
 impl SpoolReader {
-    /// Total bytes.
-    pub fn len(&self) -> u64 {
-        self.bytes
-    }
-
     /// The next chunk; `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ForwardError> {
         if let Some(memory) = self.memory.take().filter(|memory| !memory.is_empty()) {
@@ -129,7 +123,6 @@ mod tests {
                 got.extend_from_slice(&piece);
             }
             assert_eq!(got, expected);
-            assert_eq!(reader.len(), expected.len() as u64);
         }
         let mut empty = Spool::new(10).into_reader().await.unwrap();
         assert!(empty.next().await.unwrap().is_none());

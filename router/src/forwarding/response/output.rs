@@ -2,13 +2,13 @@
 //! and escaped for JSON, piece by piece, because escaping can make a text six times as long.
 
 use std::collections::VecDeque;
-use std::io;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
 use http::HeaderValue;
+use serde::Serialize;
 
 use crate::forwarding::ForwardError;
 use crate::http::response::{self, BodyError, Pieces, Response};
@@ -51,6 +51,11 @@ impl Output {
 
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
+    }
+
+    /// Adds a small value as JSON.
+    pub fn json(&mut self, value: &impl Serialize) -> Result<(), ForwardError> {
+        serde_json::to_writer(&mut self.tail, value).map_err(|_| ForwardError::InvalidReply)
     }
 
     /// Adds a text as it is, without a copy.
@@ -147,16 +152,6 @@ impl Iterator for Output {
             }
         }
         (!piece.is_empty()).then(|| Ok(piece.into()))
-    }
-}
-
-impl io::Write for Output {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.tail.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

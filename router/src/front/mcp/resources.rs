@@ -64,16 +64,12 @@ async fn first(call: &Call<'_>, caller: &Caller) -> Result<Vec<Resource>, ApiErr
         let scan = ScanScrolls { phext: info.name.clone(), ..ScanScrolls::default() };
         // If no room is left, the limit is 0 and nothing is read.
         let mut pages = Pages::new(call, caller, scan, Some(left))?;
-        loop {
-            let page = pages.next().await?;
+        while let Some(page) = pages.try_next().await? {
             for scroll in &page.scrolls {
                 let coordinate = pages::coordinate(scroll)?.to_string();
                 let resource = Resource::new(uri(&info.name, &coordinate), &coordinate);
                 let media_type = if scroll.is_file() { &scroll.media_type } else { TEXT };
                 scrolls.push(resource.with_mime_type(media_type).with_size(scroll.length));
-            }
-            if page.last {
-                break;
             }
         }
     }

@@ -46,8 +46,7 @@ pub async fn history(
         let page = history::list(call, caller, &address, before, limit).await?;
         for change in &page.versions {
             out.extend_from_slice(std::mem::replace(&mut separator, ",").as_bytes());
-            let version = history::described(call, caller, change);
-            serde_json::to_writer(&mut out, &version).map_err(|_| ApiError::InvalidReply)?;
+            out.json(&history::described(call, caller, change))?;
         }
         let Some(last) = page.versions.last().filter(|_| page.more) else { break None };
         (before, left) = (last.revision, left - page.versions.len() as u64);

@@ -17,7 +17,7 @@ use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::front::rest::groups;
 use crate::http::response::{JSON, Response, TEXT};
 use crate::http::{date, negotiate};
-use crate::notes::pages::{self, Render};
+use crate::notes::pages;
 use crate::notes::past::AS_OF;
 use crate::notes::scrolls;
 use crate::notes::source::Source;
@@ -58,9 +58,18 @@ pub async fn respond(call: &Call<'_>, caller: &Caller, prefix: &str) -> Result<R
     let pages =
         source.clone().with_files().pages(scan, call.query.number("limit")?).after_time(after_ms);
     let mut response = if negotiate::asks_for_json(call.headers) {
-        pages::respond(pages, JSON, JsonList { last: None }).await?
+        let tail = |_, next| format!(r#"],"next":{}}}"#, serde_json::json!(next));
+        pages::respond(pages, JSON, r#"{"results":["#.to_owned(), item, tail).await?
     } else {
-        pages::respond(pages, TEXT, Lines { long }).await?
+        let line = move |scroll: &Scroll, coordinate: String, out: &mut Output| {
+            out.extend_from_slice(coordinate.as_bytes());
+            if long {
+                out.extend_from_slice(details(scroll).as_bytes());
+            }
+            out.push(b'\n');
+            Ok(())
+        };
+        pages::respond(pages, TEXT, String::new(), line, |_, _| String::new()).await?
     };
     if let Some(revision) = source.at() {
         response.headers_mut().insert(scrolls::REVISION, revision.into());
@@ -82,40 +91,17 @@ async fn deleted_since(
     })
 }
 
-/// One coordinate per line. The long form adds size, revision and time of the last change,
-/// separated by tabs, and the seconds left if the scroll expires.
-struct Lines {
-    long: bool,
-}
-
-impl Render for Lines {
-    fn begin(&mut self, _: &mut Output) {}
-
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
-        let coordinate = pages::coordinate(scroll)?;
-        let line = if self.long {
-            let modified = date::rfc3339(scroll.modified_ms);
-            let ttl = expiry::ttl_s(scroll.ttl_ms).map(|seconds| format!("\t{seconds}"));
-            let ttl = ttl.unwrap_or_default();
-            format!("{coordinate}\t{}\t{}\t{modified}{ttl}\n", scroll.length, scroll.revision)
-        } else {
-            format!("{coordinate}\n")
-        };
-        out.extend_from_slice(line.as_bytes());
-        Ok(())
-    }
-
-    fn end(&mut self, _: bool, _: &mut Output) {}
-}
-
-/// `{"results":[…],"next":…}`, where `next` is the value of `after` for the next page, if any.
-struct JsonList {
-    last: Option<String>,
+/// What the long form adds to a line: the size, the revision and the time of the last change, and
+/// the seconds left if the scroll expires.
+fn details(scroll: &Scroll) -> String {
+    let modified = date::rfc3339(scroll.modified_ms);
+    let ttl = expiry::ttl_s(scroll.ttl_ms).map_or_default(|seconds| format!("\t{seconds}"));
+    format!("\t{}\t{}\t{modified}{ttl}", scroll.length, scroll.revision)
 }
 
 #[derive(Serialize, ToSchema)]
 struct Item<'a> {
-    coordinate: &'a str,
+    coordinate: String,
     bytes: u64,
     /// The same as `bytes`.
     size: u64,
@@ -162,42 +148,21 @@ enum Entry<'a> {
     Group(groups::Group<'a>),
 }
 
-impl Render for JsonList {
-    fn begin(&mut self, out: &mut Output) {
-        out.extend_from_slice(b"{\"results\":[");
-    }
-
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
-        let coordinate = pages::coordinate(scroll)?.to_string();
-        if self.last.is_some() {
-            out.push(b',');
-        }
-        let attributes = scroll.attributes.unwrap_or_default();
-        let item = Item {
-            coordinate: &coordinate,
-            bytes: scroll.length,
-            size: scroll.length,
-            revision: scroll.revision,
-            modified: date::rfc3339(scroll.modified_ms),
-            media_type: scroll.scroll_type().media_type(),
-            hash: version_info::printed_hash(&scroll.hash),
-            mtime_ms: attributes.mtime_ms,
-            executable: attributes.executable(),
-            ttl_s: expiry::ttl_s(scroll.ttl_ms),
-            cause: ChangeCause::new(scroll.cause()),
-        };
-        // Neither writing to a Vec nor serializing this struct can fail.
-        serde_json::to_writer(out, &item).map_err(|_| ForwardError::InvalidReply)?;
-        self.last = Some(coordinate);
-        Ok(())
-    }
-
-    fn end(&mut self, cut: bool, out: &mut Output) {
-        out.extend_from_slice(b"],\"next\":");
-        let next = self.last.as_ref().filter(|_| cut);
-        out.extend_from_slice(serde_json::json!(next).to_string().as_bytes());
-        out.push(b'}');
-    }
+fn item(scroll: &Scroll, coordinate: String, out: &mut Output) -> Result<(), ForwardError> {
+    let attributes = scroll.attributes.unwrap_or_default();
+    out.json(&Item {
+        coordinate,
+        bytes: scroll.length,
+        size: scroll.length,
+        revision: scroll.revision,
+        modified: date::rfc3339(scroll.modified_ms),
+        media_type: scroll.scroll_type().media_type(),
+        hash: version_info::printed_hash(&scroll.hash),
+        mtime_ms: attributes.mtime_ms,
+        executable: attributes.executable(),
+        ttl_s: expiry::ttl_s(scroll.ttl_ms),
+        cause: ChangeCause::new(scroll.cause()),
+    })
 }
 
 const LISTED: &[Reply] = &[text("One coordinate a line, or JSON if requested or with `group`.")

@@ -1,13 +1,12 @@
 //! `phexts`: the phexts of a tenant, as lines or as JSON, with sizes and last changes.
 
-use futures_util::stream;
 use utoipa::ToSchema;
 
 use crate::describe::{self, Description, STALE, query as parameter, text};
-use crate::forwarding::response::output::Output;
-use crate::forwarding::{ApiError, Call, Caller, ForwardError};
+use crate::forwarding::response::streamed;
+use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::negotiate;
-use crate::http::response::{self, JSON, Response, TEXT};
+use crate::http::response::{JSON, Response, TEXT};
 use crate::notes::past;
 use crate::notes::phexts::{Phext, PhextPages, described};
 use crate::notes::source::Source;
@@ -26,62 +25,40 @@ pub async fn respond(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiEr
     let after = call.query.get("after").unwrap_or_default().to_owned();
     let is_long = call.query.flag("long")?;
     let is_json = negotiate::asks_for_json(call.headers);
-    let pages = PhextPages::new(Source::as_of(call, caller).await?, after, limit);
-    let mut list = List { pages, is_long, is_json, last: None };
-    let mut first = Output::default();
-    if is_json {
-        first.extend_from_slice(br#"{"results":["#);
-    }
-    let first = list.add_page(first).await?;
-    let (applied, content_type) = (list.pages.applied, if is_json { JSON } else { TEXT });
-    let mut response = if list.pages.has_ended() {
-        first.into_response(content_type)
-    } else {
-        let rest = stream::try_unfold(list, |mut list| async move {
-            if list.pages.has_ended() {
-                return Ok(None);
-            }
-            Ok(Some((list.add_page(Output::default()).await?, list)))
-        });
-        response::pieces(content_type, first.followed_by(rest))
-    };
-    response::mark_stale(&mut response, applied);
-    Ok(response)
-}
-
-/// A response that is being sent.
-struct List {
-    pages: PhextPages,
-    is_long: bool,
-    is_json: bool,
-    /// The name of the last phext in JSON.
-    last: Option<String>,
-}
-
-impl List {
-    async fn add_page(&mut self, mut out: Output) -> Result<Output, ForwardError> {
-        for info in self.pages.next().await? {
-            if self.is_json {
-                if self.last.replace(info.name.clone()).is_some() {
-                    out.push(b',');
+    let mut pages = PhextPages::new(Source::as_of(call, caller).await?, after, limit);
+    streamed::respond(if is_json { JSON } else { TEXT }, move |mut body| async move {
+        if is_json {
+            body.write(r#"{"results":["#);
+        }
+        let mut last = None;
+        loop {
+            for info in pages.next().await? {
+                last = Some(info.name.clone());
+                if is_json {
+                    let phext = described(&pages.source, info).await?;
+                    body.element().json(&phext)?;
+                } else if is_long {
+                    let Phext { p, scrolls, bytes, modified, .. } =
+                        described(&pages.source, info).await?;
+                    body.write(&format!("{p}\t{scrolls}\t{bytes}\t{modified}\n"));
+                } else {
+                    body.write(&(info.name + "\n"));
                 }
-                let phext = described(&self.pages.source, info).await?;
-                serde_json::to_writer(&mut out, &phext).map_err(|_| ForwardError::InvalidReply)?;
-            } else if self.is_long {
-                let Phext { p, scrolls, bytes, modified, .. } =
-                    described(&self.pages.source, info).await?;
-                out.extend_from_slice(format!("{p}\t{scrolls}\t{bytes}\t{modified}\n").as_bytes());
-            } else {
-                out.extend_from_slice(info.name.as_bytes());
-                out.push(b'\n');
             }
+            body.applied = pages.applied;
+            if pages.has_ended() {
+                break;
+            }
+            body.send().await;
         }
-        if self.is_json && self.pages.has_ended() {
-            let next = serde_json::json!(self.last.as_ref().filter(|_| self.pages.more));
-            out.extend_from_slice(format!(r#"],"next":{next}}}"#).as_bytes());
+        if is_json {
+            let next = serde_json::json!(last.filter(|_| pages.more));
+            body.write(&format!(r#"],"next":{next}}}"#));
         }
-        Ok(out)
-    }
+        body.finish().await;
+        Ok(())
+    })
+    .await
 }
 
 pub const LIST: Description = Description::new(

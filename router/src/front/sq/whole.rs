@@ -7,15 +7,15 @@ mod fetch;
 mod listing;
 mod measure;
 mod query;
-mod seed;
 pub(crate) mod text;
 mod toc_modes;
 
-use futures_util::stream;
-use ranch_api::phext::{ExportedScroll, FetchedScroll, KnownScroll, QueriedScroll, Seed};
-use ranch_proto::Coordinate;
+use ranch_api::phext::{
+    ExportedScroll, FetchedScroll, KnownScroll, QueriedScroll, ScrollHash, Seed,
+};
 use ranch_proto::phext::checksum_hex;
 use ranch_proto::schema::{PhextSize, ScanScrolls, Scroll};
+use ranch_proto::{Coordinate, hex};
 
 use crate::describe::{
     self, Description, P, S, SCROLL, STALE, json, query as parameter, reply, text as plain,
@@ -26,7 +26,7 @@ use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response, TEXT};
 use crate::notes::Notes;
 use crate::notes::history;
-use crate::notes::pages::{self, Pages, Render};
+use crate::notes::pages::{self, Pages};
 use crate::notes::past::AS_OF;
 use crate::notes::scrolls;
 use crate::notes::source::Source;
@@ -38,6 +38,7 @@ fn current_phext(call: &Call<'_>) -> Result<String, ApiError> {
     Ok(phext)
 }
 
+/// Lines of the form `* C: first line`, with `...` where more follows.
 pub async fn toc(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let mode = call.query.get("mode");
     // With a `mode`, the parameter `at` is a partial coordinate, not a moment.
@@ -47,20 +48,59 @@ pub async fn toc(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError>
         return toc_modes::respond(call, caller, phext, &mode).await;
     }
     let scan = ScanScrolls { phext, whole_lines: true, ..ScanScrolls::default() };
-    pages::respond(Pages::new(call, caller, scan, None)?, TEXT, Toc { empty: true }).await
+    // SQ shows an empty phext as a single empty scroll.
+    let tail = |count, _| match count {
+        0 => format!("* {}: \n", Coordinate::ORIGIN),
+        _ => String::new(),
+    };
+    let line = |scroll: &Scroll, coordinate: String, out: &mut Output| {
+        if !scroll.is_file() {
+            out.extend_from_slice(format!("* {coordinate}: ").as_bytes());
+            match &scroll.text {
+                Some(long_line) => out.text(long_line.clone()),
+                None => out.extend_from_slice(scroll.first_line.as_bytes()),
+            }
+            out.extend_from_slice(if scroll.more_lines { b"...\n" } else { b"\n" });
+        }
+        Ok(())
+    };
+    pages::respond(Pages::new(call, caller, scan, None)?, TEXT, String::new(), line, tail).await
 }
 
 pub async fn json_export(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
     let scan = ScanScrolls { phext, texts: true, ..ScanScrolls::default() };
     let pages = Source::as_of(call, caller).await?.pages(scan, None);
-    pages::respond(pages, JSON, JsonExport { empty: true }).await
+    let element = |scroll: &Scroll, coordinate: String, out: &mut Output| {
+        write_text("coord", &coordinate, Some(scroll), out)
+    };
+    pages::respond(pages, JSON, "[".to_owned(), element, |_, _| "]".to_owned()).await
 }
 
+/// Writes `{"NAME":"COORDINATE","scroll":"TEXT"}`. A missing scroll has an empty text.
+fn write_text(
+    name: &str,
+    coordinate: &str,
+    scroll: Option<&Scroll>,
+    out: &mut Output,
+) -> Result<(), ForwardError> {
+    let coordinate = serde_json::Value::from(coordinate);
+    out.extend_from_slice(format!(r#"{{"{name}":{coordinate},"scroll":"#).as_bytes());
+    out.json_string(scroll.and_then(|scroll| scroll.text.as_ref()))?;
+    out.push(b'}');
+    Ok(())
+}
+
+/// The checksum of every scroll, which clients compare with the texts that they have.
 pub async fn seed(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let phext = current_phext(call)?;
     let scan = ScanScrolls { phext, hashes: Some(true), ..ScanScrolls::default() };
-    pages::respond(Pages::new(call, caller, scan, None)?, JSON, seed::Seed::default()).await
+    let head = r#"{"algorithm":"xxh3_128","hashes":["#.to_owned();
+    let element = |scroll: &Scroll, coordinate: String, out: &mut Output| {
+        out.json(&ScrollHash { coordinate, hash: hex::encode(&scroll.hash) })
+    };
+    let tail = |count, _| format!(r#"],"scrolls":{count}}}"#);
+    pages::respond(Pages::new(call, caller, scan, None)?, JSON, head, element, tail).await
 }
 
 pub async fn delta(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Response, ApiError> {
@@ -77,15 +117,7 @@ pub async fn fetch(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<R
 
 pub async fn get(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
-    let (text, applied) = text::open(call, caller, phext).await?;
-    let omitted = text.omitted;
-    let pieces = stream::try_unfold(text, |mut text| async move {
-        Ok(text.next().await?.map(|piece| (piece, text)))
-    });
-    let mut response = response::pieces(TEXT, Box::pin(pieces));
-    text::mark_omitted(&mut response, omitted);
-    response::mark_stale(&mut response, applied);
-    Ok(response)
+    Ok(text::open(call, caller, phext).await?.into_response())
 }
 
 pub async fn checksum(
@@ -125,65 +157,6 @@ pub async fn status(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiErr
     ));
     response::mark_stale(&mut response, applied);
     Ok(response)
-}
-
-/// `* C: first line`, with `...` where more follows.
-struct Toc {
-    empty: bool,
-}
-
-impl Render for Toc {
-    fn begin(&mut self, _: &mut Output) {}
-
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
-        if scroll.is_file() {
-            return Ok(());
-        }
-        self.empty = false;
-        let coordinate = pages::coordinate(scroll)?;
-        let more = if scroll.more_lines { "..." } else { "" };
-        out.extend_from_slice(format!("* {coordinate}: ").as_bytes());
-        match &scroll.text {
-            Some(long_line) => out.text(long_line.clone()),
-            None => out.extend_from_slice(scroll.first_line.as_bytes()),
-        }
-        out.extend_from_slice(more.as_bytes());
-        out.push(b'\n');
-        Ok(())
-    }
-
-    /// SQ shows an empty phext as a single empty scroll.
-    fn end(&mut self, _: bool, out: &mut Output) {
-        if self.empty {
-            out.extend_from_slice(format!("* {}: \n", Coordinate::ORIGIN).as_bytes());
-        }
-    }
-}
-
-/// `[{"coord":"…","scroll":"…"},…]`.
-struct JsonExport {
-    empty: bool,
-}
-
-impl Render for JsonExport {
-    fn begin(&mut self, out: &mut Output) {
-        out.push(b'[');
-    }
-
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
-        if !std::mem::take(&mut self.empty) {
-            out.push(b',');
-        }
-        let coordinate = serde_json::Value::from(pages::coordinate(scroll)?.to_string());
-        out.extend_from_slice(format!("{{\"coord\":{coordinate},\"scroll\":").as_bytes());
-        out.json_string(scroll.text.as_ref())?;
-        out.push(b'}');
-        Ok(())
-    }
-
-    fn end(&mut self, _: bool, out: &mut Output) {
-        out.push(b']');
-    }
 }
 
 pub const GET: Description =

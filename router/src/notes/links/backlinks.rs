@@ -54,10 +54,8 @@ impl Backlinks {
         let (mut unread, mut memory, mut bytes) = (Vec::new(), budget.empty_text(owner), 0_u64);
         for (link_keys, reads) in [(of_names, false), (of_notes, true)] {
             let scan = ScanScrolls { phext: phext.clone(), link_keys, ..ScanScrolls::default() };
-            let (mut pages, mut is_done) = (source.pages(scan, None), false);
-            while !is_done {
-                let page = pages.next().await?;
-                is_done = page.last;
+            let mut pages = source.pages(scan, None);
+            while let Some(page) = pages.try_next().await? {
                 for scroll in page.scrolls {
                     let at = decode(&scroll.coordinate)?;
                     target.record(&at);

@@ -19,9 +19,11 @@ mod large_file;
 mod tar;
 
 use std::fmt::Write as _;
+use std::pin::pin;
 
+use async_fn_stream::{TryStreamEmitter, try_fn_stream};
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::TryStreamExt as _;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::delimiters_between;
@@ -32,16 +34,15 @@ use serde_json::Value;
 
 use super::{TENANT_ID, purge, show};
 use crate::describe::{BINARY, Description, reply};
-use crate::forwarding::request::spool::{Spool, SpoolReader};
+use crate::forwarding::request::spool::Spool;
 use crate::forwarding::response::output::Output;
 use crate::forwarding::{ApiError, App, Call, ForwardError};
-use crate::http::response::{self, Response};
+use crate::http::response::{self, BodyError, Response};
 use crate::notes::expiry;
 use crate::notes::pages::{self, Pages};
-use crate::notes::phext_text::Writer;
+use crate::notes::phext_text;
 use crate::notes::phexts::PhextPages;
 use crate::notes::source::Source;
-use large_file::LargeFile;
 
 /// Maximum bytes of a file that is assembled in memory. A larger one goes through a temporary file.
 const IN_MEMORY: usize = 4 << 20;
@@ -61,21 +62,19 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
         let keys = call.app.directory().read().keys_of(id).count();
         serde_json::to_vec_pretty(&show::tenant_info(&tenant, keys)).unwrap_or_default()
     };
-    let archive = Archive {
-        app: call.app.clone(),
-        tenant,
-        revision,
-        phext_pages,
-        phexts: phexts.into_iter(),
-        named: Spool::new(IN_MEMORY),
-        large_files: Vec::new(),
-        large_files_sent: 0,
-        step: Step::About(about.into()),
-    };
-    let pieces = stream::try_unfold(archive, |mut archive| async move {
-        Ok(archive.next().await?.map(|piece| (piece, archive)))
+    let app = call.app.clone();
+    let pieces = try_fn_stream(move |pieces| async move {
+        let (source, named) = (phext_pages.source.clone(), Spool::new(IN_MEMORY));
+        let mut archive = Archive { app, tenant, source, pieces, named, large_files: 0 };
+        archive.send_head("tenant.json", about.len() as u64).await?;
+        archive.send([&about[..], tar::padding(about.len() as u64)].concat()).await;
+        archive.send_phexts(phexts).await?;
+        while !phext_pages.has_ended() {
+            archive.send_phexts(phext_pages.next().await?).await?;
+        }
+        archive.finish(revision).await
     });
-    let mut response = response::pieces(TAR, Box::pin(pieces));
+    let mut response = response::pieces(TAR, Box::pin(pieces.map_err(BodyError::from)));
     // A tenant id has no character that needs quoting.
     if let Ok(value) = HeaderValue::from_str(&format!("attachment; filename=\"{id}.tar\"")) {
         response.headers_mut().insert(CONTENT_DISPOSITION, value);
@@ -87,173 +86,89 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
 struct Archive {
     app: App,
     tenant: TenantRecord,
-    revision: u64,
-    phext_pages: PhextPages,
-    /// Phexts of the last page that have not been sent yet.
-    phexts: std::vec::IntoIter<PhextInfo>,
+    source: Source,
+    pieces: TryStreamEmitter<Bytes, ForwardError>,
     /// Lines of [`NAMED`] so far.
     named: Spool,
-    /// Files of the last phext that get entries of their own, and have not been sent yet.
-    large_files: Vec<LargeFile>,
-    large_files_sent: u64,
-    step: Step,
-}
-
-enum Step {
-    About(Bytes),
-    /// The next phext, or the named scrolls after the last.
-    File,
-    /// The rest of a file whose header has been sent.
-    Contents(SpoolReader, NextPart),
-    /// The rest of a large file whose header has been sent.
-    LargeFile(Box<LargeFile>),
-    End,
-    Done,
-}
-
-#[derive(Clone, Copy)]
-enum NextPart {
-    File,
-    End,
+    /// Large files that have been sent.
+    large_files: u64,
 }
 
 impl Archive {
-    /// The next chunk; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Bytes>, ForwardError> {
-        loop {
-            match std::mem::replace(&mut self.step, Step::Done) {
-                Step::About(about) => {
-                    let mut piece = self.head("tenant.json", about.len() as u64)?;
-                    piece.extend_from_slice(&about);
-                    piece.extend_from_slice(tar::padding(about.len() as u64));
-                    self.step = Step::File;
-                    return Ok(Some(piece.into()));
-                }
-                Step::File => {
-                    if let Some(head) = self.begin_large_file()? {
-                        return Ok(Some(head.into()));
-                    }
-                    let Some((name, spool, then)) = self.file().await? else {
-                        self.step = Step::File;
-                        continue;
-                    };
-                    let head = self.head(&name, spool.len())?;
-                    self.step = Step::Contents(spool.into_reader().await?, then);
-                    return Ok(Some(head.into()));
-                }
-                Step::Contents(mut reader, then) => {
-                    if let Some(piece) = reader.next().await? {
-                        self.step = Step::Contents(reader, then);
-                        return Ok(Some(piece));
-                    }
-                    self.step = match then {
-                        NextPart::File => Step::File,
-                        NextPart::End => Step::End,
-                    };
-                    let padding = tar::padding(reader.len());
-                    if !padding.is_empty() {
-                        return Ok(Some(Bytes::from_static(padding)));
-                    }
-                }
-                Step::LargeFile(mut file) => {
-                    let (piece, is_last) = file.next().await?;
-                    if is_last {
-                        self.step = Step::File;
-                        return Ok(Some(
-                            [&piece[..], tar::padding(file.line_bytes())].concat().into(),
-                        ));
-                    }
-                    self.step = Step::LargeFile(file);
-                    return Ok(Some(piece));
-                }
-                Step::End => {
-                    Box::pin(purge::record_archive(&self.app, &self.tenant, self.revision)).await;
-                    return Ok(Some(Bytes::from_static(tar::END)));
-                }
-                Step::Done => return Ok(None),
+    async fn send_phexts(&mut self, phexts: Vec<PhextInfo>) -> Result<(), ForwardError> {
+        for PhextInfo { name: phext, .. } in phexts {
+            let mut large_files = Vec::new();
+            let text = self.gather(&phext, &mut large_files).await?;
+            if text.len() > 0 {
+                self.send_file(&format!("{phext}.phext"), text).await?;
+            }
+            for scroll in large_files.iter().rev() {
+                self.large_files += 1;
+                let name = format!("file-{}.{NAMED}", self.large_files);
+                self.send_large_file(&name, &phext, scroll).await?;
             }
         }
+        Ok(())
     }
 
-    /// The header of the next large file, if any is left.
-    fn begin_large_file(&mut self) -> Result<Option<Vec<u8>>, ForwardError> {
-        let Some(file) = self.large_files.pop() else { return Ok(None) };
-        self.large_files_sent += 1;
-        let name = format!("file-{}.{NAMED}", self.large_files_sent);
-        let head = self.head(&name, file.line_bytes())?;
-        self.step = Step::LargeFile(Box::new(file));
-        Ok(Some(head))
-    }
-
-    /// The next file; `None` if a phext has no file of its own.
-    async fn file(&mut self) -> Result<Option<(String, Spool, NextPart)>, ForwardError> {
-        if self.phexts.as_slice().is_empty() {
-            self.phexts = self.phext_pages.next().await?.into_iter();
-        }
-        let Some(PhextInfo { name: phext, .. }) = self.phexts.next() else {
-            let named = std::mem::replace(&mut self.named, Spool::new(0));
-            return Ok(Some((NAMED.to_owned(), named, NextPart::End)));
-        };
-        let text = self.gather(&phext).await?;
-        Ok(text.map(|spool| (format!("{phext}.phext"), spool, NextPart::File)))
+    async fn finish(mut self, revision: u64) -> Result<(), ForwardError> {
+        let named = std::mem::replace(&mut self.named, Spool::new(0));
+        self.send_file(NAMED, named).await?;
+        Box::pin(purge::record_archive(&self.app, &self.tenant, revision)).await;
+        self.send(tar::END).await;
+        Ok(())
     }
 
     /// Assembles the text of a phext, and adds its named scrolls to [`NAMED`]. If its delimiters
-    /// would exceed the export limit, all its scrolls go there. `None` if there is no text.
-    async fn gather(&mut self, phext: &str) -> Result<Option<Spool>, ForwardError> {
+    /// would exceed the export limit, all its scrolls go there.
+    async fn gather(
+        &mut self,
+        phext: &str,
+        large_files: &mut Vec<Scroll>,
+    ) -> Result<Spool, ForwardError> {
         let as_text = self.text_size(phext).await? <= self.app.options.export_max_bytes;
-        let mut spool = Spool::new(IN_MEMORY);
-        let mut writer = Writer::new();
-        let mut out = Vec::new();
         let mut pages = self.pages(phext, true);
-        loop {
-            let page = pages.next().await?;
-            for scroll in page.scrolls {
-                let is_plain = scroll.attributes.is_none() && scroll.ttl_ms == 0;
-                match pages::coordinate(&scroll)? {
-                    _ if scroll.length > SCROLL_MAX => {
-                        let source = self.phext_pages.source.clone();
-                        self.large_files.push(LargeFile::new(source, phext, scroll)?);
-                    }
-                    Coordinate::Numeric(coordinate) if as_text && is_plain => {
-                        writer.put(coordinate, scroll.text.unwrap_or_default())?;
-                        while writer.advance(&mut out) {
-                            spool.write(std::mem::take(&mut out)).await?;
+        let texts = try_fn_stream(|texts| async move {
+            while let Some(page) = pages.try_next().await? {
+                for scroll in page.scrolls {
+                    let is_plain = scroll.attributes.is_none() && scroll.ttl_ms == 0;
+                    match pages::coordinate(&scroll)? {
+                        _ if scroll.length > SCROLL_MAX => large_files.push(scroll),
+                        Coordinate::Numeric(coordinate) if as_text && is_plain => {
+                            texts.emit((coordinate, scroll.text.unwrap_or_default())).await;
                         }
+                        _ => self.note(phext, &scroll).await?,
                     }
-                    _ => self.note(phext, &scroll).await?,
                 }
             }
-            if page.last {
-                break;
-            }
+            Ok(())
+        });
+        let (mut pieces, mut spool) = (pin!(phext_text::encode(texts)), Spool::new(IN_MEMORY));
+        while let Some(piece) = pieces.try_next().await? {
+            spool.write(piece.into()).await?;
         }
-        spool.write(out).await?;
-        Ok((spool.len() > 0).then_some(spool))
+        Ok(spool)
     }
 
     /// Size of a phext's text, in bytes.
     async fn text_size(&self, phext: &str) -> Result<u64, ForwardError> {
         let (mut bytes, mut at) = (0, [1; 9]);
         let mut pages = self.pages(phext, false);
-        loop {
-            let page = pages.next().await?;
+        while let Some(page) = pages.try_next().await? {
             for scroll in &page.scrolls {
                 if let Coordinate::Numeric(coordinate) = pages::coordinate(scroll)? {
                     bytes += delimiters_between(at, coordinate) + scroll.length;
                     at = coordinate;
                 }
             }
-            if page.last {
-                return Ok(bytes);
-            }
         }
+        Ok(bytes)
     }
 
     fn pages(&self, phext: &str, texts: bool) -> Pages {
         let phext = phext.to_owned();
         let scan = ScanScrolls { phext, texts, with_details: true, ..ScanScrolls::default() };
-        self.phext_pages.source.pages(scan, None)
+        self.source.pages(scan, None)
     }
 
     /// Adds a line to [`NAMED`], with the fields of a write in `batch`.
@@ -272,12 +187,32 @@ impl Archive {
         Ok(())
     }
 
-    fn head(&self, name: &str, bytes: u64) -> Result<Vec<u8>, ForwardError> {
+    async fn send_file(&self, name: &str, contents: Spool) -> Result<(), ForwardError> {
+        let bytes = contents.len();
+        self.send_head(name, bytes).await?;
+        let mut reader = contents.into_reader().await?;
+        while let Some(piece) = reader.next().await? {
+            self.send(piece).await;
+        }
+        self.send(tar::padding(bytes)).await;
+        Ok(())
+    }
+
+    async fn send_head(&self, name: &str, bytes: u64) -> Result<(), ForwardError> {
         let path = format!("{}/{name}", self.tenant.id);
-        tar::head(&path, bytes, self.tenant.created_ms / 1000).map_err(|error| {
+        let head = tar::head(&path, bytes, self.tenant.created_ms / 1000).map_err(|error| {
             tracing::error!(%error, "cannot write the header of an archived file");
             ForwardError::InvalidReply
-        })
+        })?;
+        self.send(head).await;
+        Ok(())
+    }
+
+    async fn send(&self, piece: impl Into<Bytes>) {
+        let piece = piece.into();
+        if !piece.is_empty() {
+            self.pieces.emit(piece).await;
+        }
     }
 }
 

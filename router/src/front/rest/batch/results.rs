@@ -110,7 +110,7 @@ impl Results {
             }
             if let Some(error) = error {
                 out.extend_from_slice(br#","error":"#);
-                serde_json::to_writer(&mut out, &error).map_err(|_| ForwardError::InvalidReply)?;
+                out.json(&error)?;
             }
             out.push(b'}');
         }

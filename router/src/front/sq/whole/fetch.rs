@@ -1,8 +1,7 @@
 //! `fetch`: scrolls for a client that already has some of them. A text is sent only if the client
 //! lacks it, or has a different version. A list omits files, as `seed` does.
 
-use std::collections::VecDeque;
-
+use bytes::Bytes;
 use futures_util::stream;
 use http::Method;
 use ranch_api::phext::KnownScroll;
@@ -13,10 +12,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::forwarding::request::body::{self, BodyLimit};
 use crate::forwarding::response::output::Output;
+use crate::forwarding::response::streamed;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
-use crate::notes::phext_text::PIECE_BYTES;
 use crate::notes::source::Source;
 
 /// Parsed, a short name takes up to 32 times its length in memory.
@@ -43,48 +42,65 @@ pub async fn respond(
     phext: String,
     body: Incoming,
 ) -> Result<Response, ApiError> {
-    let is_list = *call.method == Method::POST;
-    let (wanted, share) = if is_list {
-        let body = body::read(call, Some(caller), body, LIMIT).await?;
-        let (wanted, share) = body.parse(call, move |body| requested(list(&body)?)).await?;
-        (wanted?, Some(share))
-    } else {
-        (requested(vec![single(call).ok_or_else(nothing)?])?, None)
-    };
-    let mut fetch = Fetch {
-        source: Source::new(call, caller)?.with_files().in_series(),
-        phext,
-        wanted: wanted.into_iter(),
-        read: VecDeque::new(),
-        start: if is_list { "[" } else { "" },
-        next_separator: "",
-        end: if is_list { "]" } else { "" },
-        applied: None,
-    };
-    // The first chunk is made before the status is decided.
-    let first = fetch.next().await?.unwrap_or_default();
-    if first.size() == 0 {
+    if *call.method != Method::POST {
+        return respond_with_one(call, caller, &phext).await;
+    }
+    let body = body::read(call, Some(caller), body, LIMIT).await?;
+    let parse = |body: Bytes| list(&body)?.into_iter().map(requested).collect();
+    let (wanted, share): (Result<Vec<_>, ApiError>, _) = body.parse(call, parse).await?;
+    let (wanted, source) = (wanted?, Source::new(call, caller)?.with_files().in_series());
+    let mut response = streamed::respond(JSON, |mut body| async move {
+        body.write("[");
+        for wanted in wanted.chunks(SCROLLS_AT_ONCE) {
+            let addresses: Vec<_> =
+                wanted.iter().map(|it| address(&phext, &it.coordinate)).collect();
+            let (scrolls, applied) = source.many(&addresses, BYTES_AT_ONCE).await?;
+            body.applied = body.applied.or(applied);
+            for (wanted, scroll) in wanted.iter().zip(scrolls) {
+                let scroll = wanted.complete(&source, &phext, scroll).await?;
+                if !scroll.as_ref().is_some_and(Scroll::is_file) {
+                    wanted.write(scroll, body.element())?;
+                }
+                body.send_if_full().await;
+            }
+        }
+        body.write("]");
+        body.send().await;
+        Ok(())
+    })
+    .await?;
+    response.body_mut().hold(share);
+    Ok(response)
+}
+
+async fn respond_with_one(
+    call: &Call<'_>,
+    caller: &Caller,
+    phext: &str,
+) -> Result<Response, ApiError> {
+    let wanted = requested(single(call).ok_or_else(nothing)?)?;
+    let source = Source::new(call, caller)?.with_files().in_series();
+    let (mut scrolls, applied) =
+        source.many(&[address(phext, &wanted.coordinate)], BYTES_AT_ONCE).await?;
+    let scroll = wanted.complete(&source, phext, scrolls.pop().flatten()).await?;
+    if scroll.as_ref().is_some_and(Scroll::is_file) {
         return Err(ApiError::IsFile);
     }
-    let applied = fetch.applied;
-    let rest = stream::try_unfold(fetch, |mut fetch| async move {
-        Ok(fetch.next().await?.map(|output| (output, fetch)))
-    });
-    let mut response = response::pieces(JSON, first.followed_by(rest));
-    if let Some(share) = share {
-        response.body_mut().hold(share);
-    }
+    let mut out = Output::default();
+    wanted.write(scroll, &mut out)?;
+    let mut response = response::pieces(JSON, out.followed_by(stream::empty()));
     response::mark_stale(&mut response, applied);
     Ok(response)
 }
 
-fn requested(listed: Vec<KnownScroll>) -> Result<Vec<RequestedScroll>, ApiError> {
-    let wanted = listed.into_iter().map(|KnownScroll { coordinate, hash, has_content }| {
-        let coordinate = Coordinate::parse(&coordinate)?;
-        let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
-        Ok(RequestedScroll { coordinate, known })
-    });
-    wanted.collect()
+pub(super) fn address(phext: &str, coordinate: &Coordinate) -> GetScroll {
+    GetScroll { phext: phext.to_owned(), coordinate: coordinate.to_key().into() }
+}
+
+fn requested(scroll: KnownScroll) -> Result<RequestedScroll, ApiError> {
+    let KnownScroll { coordinate, hash, has_content } = scroll;
+    let known = hash.filter(|_| has_content).map(|hash| hash.trim().to_ascii_lowercase());
+    Ok(RequestedScroll { coordinate: Coordinate::parse(&coordinate)?, known })
 }
 
 fn nothing() -> ApiError {
@@ -109,87 +125,33 @@ fn list(body: &[u8]) -> Result<Vec<KnownScroll>, ApiError> {
     }
 }
 
-/// A response that is being sent.
-struct Fetch {
-    source: Source,
-    phext: String,
-    /// Scrolls that have not been read.
-    wanted: std::vec::IntoIter<RequestedScroll>,
-    /// Scrolls that have been read, large ones without the rest of their text.
-    read: VecDeque<(RequestedScroll, Option<Scroll>)>,
-    /// What begins the response; empty once it is sent.
-    start: &'static str,
-    /// What precedes the next scroll.
-    next_separator: &'static str,
-    /// What ends the response; empty once it is sent.
-    end: &'static str,
-    /// Applied index of the first of several stale reads.
-    applied: Option<u64>,
-}
-
-impl Fetch {
-    /// The next chunk; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Output>, ForwardError> {
-        let mut out = Output::default();
-        out.extend_from_slice(std::mem::take(&mut self.start).as_bytes());
-        while out.size() < PIECE_BYTES {
-            if self.read.is_empty() {
-                self.read_more().await?;
-            }
-            let Some((wanted, scroll)) = self.read.pop_front() else {
-                out.extend_from_slice(std::mem::take(&mut self.end).as_bytes());
-                break;
-            };
-            self.write(&wanted, scroll, &mut out).await?;
-        }
-        Ok((out.size() > 0).then_some(out))
-    }
-
-    async fn read_more(&mut self) -> Result<(), ForwardError> {
-        let next: Vec<_> = self.wanted.by_ref().take(SCROLLS_AT_ONCE).collect();
-        if next.is_empty() {
-            return Ok(());
-        }
-        let address = |wanted: &RequestedScroll| GetScroll {
-            phext: self.phext.clone(),
-            coordinate: wanted.coordinate.to_key().into(),
-        };
-        let addresses: Vec<_> = next.iter().map(address).collect();
-        let (scrolls, applied) = self.source.many(&addresses, BYTES_AT_ONCE).await?;
-        self.applied = self.applied.or(applied);
-        self.read.extend(next.into_iter().zip(scrolls));
-        Ok(())
-    }
-
-    async fn write(
-        &mut self,
-        wanted: &RequestedScroll,
+impl RequestedScroll {
+    /// Reads the rest of a large text, unless the client has it. The scroll may change meanwhile.
+    async fn complete(
+        &self,
+        source: &Source,
+        phext: &str,
         scroll: Option<Scroll>,
-        out: &mut Output,
-    ) -> Result<(), ForwardError> {
-        let is_known = |hash: &Option<String>| hash.is_some() && *hash == wanted.known;
-        let is_unchanged = is_known(&hash_of(scroll.as_ref()));
-        let mut whole = scroll;
-        if let Some(scroll) =
-            whole.take_if(|scroll| scroll.parts > 0 && !is_unchanged && !scroll.is_file())
-        {
-            whole = self.source.whole(&self.phext, scroll).await?;
+    ) -> Result<Option<Scroll>, ForwardError> {
+        let is_known = self.known.is_some() && hash_of(scroll.as_ref()) == self.known;
+        match scroll {
+            Some(scroll) if scroll.parts > 0 && !is_known && !scroll.is_file() => {
+                source.whole(phext, scroll).await
+            }
+            scroll => Ok(scroll),
         }
-        if whole.iter().any(Scroll::is_file) {
-            return Ok(());
-        }
-        out.extend_from_slice(std::mem::replace(&mut self.next_separator, ",").as_bytes());
-        // A large scroll may have changed before its last part was read.
-        let hash = hash_of(whole.as_ref());
-        let is_unchanged = is_known(&hash);
-        let hash = hash.ok_or(ForwardError::InvalidReply)?;
-        let coordinate = serde_json::Value::from(wanted.coordinate.to_string());
+    }
+
+    fn write(&self, scroll: Option<Scroll>, out: &mut Output) -> Result<(), ForwardError> {
+        let hash = hash_of(scroll.as_ref()).ok_or(ForwardError::InvalidReply)?;
+        let is_unchanged = self.known.as_ref() == Some(&hash);
+        let coordinate = serde_json::Value::from(self.coordinate.to_string());
         let start =
             format!(r#"{{"coordinate":{coordinate},"hash":"{hash}","unchanged":{is_unchanged}"#);
         out.extend_from_slice(start.as_bytes());
         if !is_unchanged {
             out.extend_from_slice(br#","scroll":"#);
-            out.json_string(whole.as_ref().and_then(|scroll| scroll.text.as_ref()))?;
+            out.json_string(scroll.and_then(|scroll| scroll.text).as_ref())?;
         }
         out.push(b'}');
         Ok(())

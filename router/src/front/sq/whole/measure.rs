@@ -4,6 +4,7 @@
 //! after the shard has confirmed its version.
 
 use bytes::Bytes;
+use futures_util::TryStreamExt as _;
 use ranch_proto::phext::Checksum;
 use ranch_proto::schema::measure_phext::Subject;
 use ranch_proto::schema::{MeasurePhext, PhextSize, read_reply, read_request};
@@ -59,14 +60,15 @@ pub(super) async fn checksum(
     if let Some(checksum) = notes.checksums.get(caller, phext, &before) {
         return Ok((checksum, applied));
     }
-    let (mut text, applied) = text::open(call, caller, phext.to_owned()).await?;
+    let text::Text { mut pieces, omitted, applied } =
+        text::open(call, caller, phext.to_owned()).await?;
     let mut hasher = Checksum::new();
-    while let Some(piece) = text.next().await? {
+    while let Some(piece) = pieces.try_next().await? {
         hasher.update(&piece);
         // Delimiters and large texts need no reads, so nothing else would interrupt this loop.
         tokio::task::yield_now().await;
     }
-    let checksum = PhextChecksum { value: hasher.value(), omitted: text.omitted };
+    let checksum = PhextChecksum { value: hasher.value(), omitted };
     // The pages of a stale read may come from replicas that have not reached the version.
     if !before.is_empty()
         && applied.is_none()

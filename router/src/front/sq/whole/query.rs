@@ -6,20 +6,18 @@
 
 use std::collections::VecDeque;
 
-use futures_util::stream;
 use ranch_proto::Coordinate;
-use ranch_proto::schema::{GetScroll, ScanScrolls, Scroll};
+use ranch_proto::schema::{ScanScrolls, Scroll};
 
 use crate::forwarding::request::body::BodyLimit;
 use crate::forwarding::request::params::Query;
-use crate::forwarding::response::output::Output;
+use crate::forwarding::response::streamed::{self, Streamed};
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
-use crate::front::sq::whole::fetch::{BYTES_AT_ONCE, SCROLLS_AT_ONCE};
+use crate::front::sq::whole::fetch::{BYTES_AT_ONCE, SCROLLS_AT_ONCE, address};
 use crate::front::sq::whole::listing;
 use crate::http::body::Incoming;
-use crate::http::response::{self, JSON, Response};
-use crate::notes::pages::{self, Pages};
-use crate::notes::phext_text::PIECE_BYTES;
+use crate::http::response::{JSON, Response};
+use crate::notes::pages;
 use crate::notes::source::Source;
 
 /// Maximum coordinates in a set, and maximum named ones among them.
@@ -41,26 +39,22 @@ pub async fn respond(
     let parse = |text: &str| Ok(set(text));
     let (set, share) =
         listing::read(call, caller, body, given(call.query, "set"), LIMIT, parse).await?;
-    let wanted = QueryParameters::parse(call.query, set)?;
+    let QueryParameters { range, set, limit } = QueryParameters::parse(call.query, set)?;
     let source = Source::new(call, caller)?.in_series();
-    let mut results = Results {
-        source,
-        applied: None,
-        phext,
-        set: wanted.set.into(),
-        range: wanted.range.map(|(from, to)| RangeScan { from, to, pages: None }),
-        left: wanted.limit,
-        stage: Stage::Begin,
-    };
-    // The first chunk is made before the status is decided.
-    let first = results.next().await?.unwrap_or_default();
-    let applied = results.applied;
-    let rest = stream::try_unfold(results, |mut results| async move {
-        Ok(results.next().await?.map(|output| (output, results)))
-    });
-    let mut response = response::pieces(JSON, first.followed_by(rest));
+    let mut response = streamed::respond(JSON, |body| async move {
+        let mut results = Results { source, phext, set: set.into(), left: limit, body };
+        results.body.write("[");
+        if let Some((from, to)) = &range {
+            results.write_set(Some(from)).await?;
+            results.write_range(from, to).await?;
+        }
+        results.write_set(None).await?;
+        results.body.write("]");
+        results.body.send().await;
+        Ok(())
+    })
+    .await?;
     response.body_mut().hold(share);
-    response::mark_stale(&mut response, applied);
     Ok(response)
 }
 
@@ -159,98 +153,88 @@ fn quoted(text: &str) -> String {
     quoted
 }
 
-/// A range that is being read.
-struct RangeScan {
-    from: Coordinate,
-    to: Coordinate,
-    /// `None` before the first scroll.
-    pages: Option<Pages>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Begin,
-    First,
-    Others,
-    Ended,
-}
-
 /// A response that is being sent.
 struct Results {
     source: Source,
-    /// Applied index of the first of several stale reads.
-    applied: Option<u64>,
     phext: String,
     /// The rest of the set.
     set: VecDeque<Coordinate>,
-    /// The range, until its end.
-    range: Option<RangeScan>,
     /// Maximum results still to be returned; `None` for no limit.
     left: Option<u64>,
-    stage: Stage,
+    body: Streamed,
 }
 
 impl Results {
-    /// The next chunk; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Output>, ForwardError> {
-        let mut out = Output::default();
-        if self.stage == Stage::Begin {
-            out.push(b'[');
-            self.stage = Stage::First;
-        }
-        while out.size() < PIECE_BYTES && self.stage != Stage::Ended {
-            let before = self.before_range();
-            if self.left == Some(0) || (before.is_empty() && self.range.is_none()) {
-                out.push(b']');
-                self.stage = Stage::Ended;
-            } else if before.is_empty() {
-                self.write_range(&mut out).await?;
-            } else {
-                self.write_coordinates(before, &mut out).await?;
-            }
-        }
-        Ok((out.size() > 0).then_some(out))
-    }
-
-    /// Takes the next coordinates of the set that precede the rest of the range.
-    fn before_range(&mut self) -> Vec<Coordinate> {
-        let maximum = self.left.unwrap_or(u64::MAX).min(SCROLLS_AT_ONCE as u64) as usize;
-        let from = self
-            .range
-            .as_ref()
-            .filter(|range_scan| range_scan.pages.is_none())
-            .map(|range_scan| &range_scan.from);
-        if self.range.is_some() && from.is_none() {
-            return Vec::new();
-        }
-        let mut before = Vec::new();
-        while before.len() < maximum
-            && let Some(next) = self.set.pop_front_if(|next| from.is_none_or(|from| *next < *from))
-        {
-            before.push(next);
-        }
-        before
-    }
-
-    /// Writes results for some coordinates of the set.
-    async fn write_coordinates(
-        &mut self,
-        coordinates: Vec<Coordinate>,
-        out: &mut Output,
-    ) -> Result<(), ForwardError> {
-        let scrolls = self.scrolls(&coordinates).await?;
-        let mut left = coordinates.into_iter().zip(scrolls);
-        while let Some((coordinate, scroll)) = left.next() {
-            let large = scroll.as_ref().is_some_and(|scroll| scroll.parts > 0);
-            let scroll = self.whole(scroll).await?;
-            self.write_result(&coordinate, scroll.as_ref(), out)?;
-            if large {
-                // One large text is enough for a chunk. The others are read again later.
-                left.rev().for_each(|(coordinate, _)| self.set.push_front(coordinate));
+    /// Writes the coordinates of the set that precede `end`, or all that are left.
+    async fn write_set(&mut self, end: Option<&Coordinate>) -> Result<(), ForwardError> {
+        loop {
+            let wanted = self.set.partition_point(|listed| end.is_none_or(|end| listed < end));
+            let room = self.left.unwrap_or(u64::MAX).min(SCROLLS_AT_ONCE as u64) as usize;
+            let coordinates: Vec<_> = self.set.drain(..wanted.min(room)).collect();
+            if coordinates.is_empty() {
                 return Ok(());
             }
+            for (coordinate, scroll) in coordinates.iter().zip(self.read(&coordinates).await?) {
+                let scroll = self.whole(scroll).await?;
+                self.write(coordinate, scroll.as_ref())?;
+                drop(scroll);
+                self.body.send_if_full().await;
+            }
         }
-        Ok(())
+    }
+
+    /// Writes the scrolls of a range, and the coordinates of the set in it.
+    async fn write_range(
+        &mut self,
+        from: &Coordinate,
+        to: &Coordinate,
+    ) -> Result<(), ForwardError> {
+        if self.left == Some(0) {
+            return Ok(());
+        }
+        // The scan lacks the scroll at the start, and may include a few beyond the end.
+        let scan = ScanScrolls {
+            phext: self.phext.clone(),
+            after: from.to_key().into(),
+            pattern: common(from, to),
+            numeric_only: to.is_numeric(),
+            texts: true,
+            ..ScanScrolls::default()
+        };
+        let mut pages = self.source.pages(scan, if from == to { Some(0) } else { self.left });
+        let first = match self.read(std::slice::from_ref(from)).await {
+            // A range may begin outside the scope of the key.
+            Err(ForwardError::OutOfScope) => None,
+            first => first?.pop().flatten(),
+        };
+        let mut scrolls = Vec::from_iter(self.whole(first).await?);
+        'range: loop {
+            for scroll in scrolls {
+                let coordinate = pages::coordinate(&scroll)?;
+                if coordinate > *to {
+                    break 'range;
+                }
+                self.write_missing(|listed| *listed < coordinate)?;
+                self.set.pop_front_if(|listed| *listed == coordinate);
+                self.write(&coordinate, Some(&scroll))?;
+            }
+            self.body.send_if_full().await;
+            let page = if self.left == Some(0) { None } else { pages.try_next().await? };
+            let Some(page) = page else { break };
+            scrolls = page.scrolls;
+        }
+        self.write_missing(|listed| listed <= to)
+    }
+
+    async fn read(
+        &mut self,
+        coordinates: &[Coordinate],
+    ) -> Result<Vec<Option<Scroll>>, ForwardError> {
+        let addresses: Vec<_> = coordinates.iter().map(|at| address(&self.phext, at)).collect();
+        let source = self.source.clone().with_files();
+        let (scrolls, applied) = source.many(&addresses, BYTES_AT_ONCE).await?;
+        self.body.applied = self.body.applied.or(applied);
+        Ok(scrolls)
     }
 
     /// Reads the rest of a large scroll.
@@ -263,104 +247,23 @@ impl Results {
         }
     }
 
-    /// Reads the scrolls at some coordinates.
-    async fn scrolls(
-        &mut self,
-        coordinates: &[Coordinate],
-    ) -> Result<Vec<Option<Scroll>>, ForwardError> {
-        let address = |coordinate: &Coordinate| GetScroll {
-            phext: self.phext.clone(),
-            coordinate: coordinate.to_key().into(),
-        };
-        let addresses: Vec<_> = coordinates.iter().map(address).collect();
-        let source = self.source.clone().with_files();
-        let (scrolls, applied) = source.many(&addresses, BYTES_AT_ONCE).await?;
-        self.applied = self.applied.or(applied);
-        Ok(scrolls)
-    }
-
-    /// Writes a part of the range, and the coordinates of the set in it.
-    async fn write_range(&mut self, out: &mut Output) -> Result<(), ForwardError> {
-        let Some(mut range_scan) = self.range.take() else { return Ok(()) };
-        let (scrolls, mut ended) = if let Some(pages) = &mut range_scan.pages {
-            let page = pages.next().await?;
-            (page.scrolls, page.last)
-        } else {
-            range_scan.pages = Some(self.pages(&range_scan));
-            let first = match self.scrolls(std::slice::from_ref(&range_scan.from)).await {
-                // A range may begin outside the scope of the key.
-                Err(ForwardError::OutOfScope) => Vec::new(),
-                first => first?,
-            };
-            let first = self.whole(first.into_iter().flatten().next()).await?;
-            (first.into_iter().collect(), range_scan.from == range_scan.to)
-        };
-        for scroll in scrolls {
-            let coordinate = pages::coordinate(&scroll)?;
-            if coordinate > range_scan.to {
-                ended = true;
-                break;
-            }
-            self.write_missing(|listed| *listed < coordinate, out)?;
-            self.set.pop_front_if(|listed| *listed == coordinate);
-            self.write_result(&coordinate, Some(&scroll), out)?;
-        }
-        if ended {
-            self.write_missing(|listed| *listed <= range_scan.to, out)?;
-        } else {
-            self.range = Some(range_scan);
-        }
-        Ok(())
-    }
-
-    /// The scrolls of a range, except the one at its start. The scan may include a few scrolls
-    /// beyond its end.
-    fn pages(&self, range_scan: &RangeScan) -> Pages {
-        let scan = ScanScrolls {
-            phext: self.phext.clone(),
-            after: range_scan.from.to_key().into(),
-            pattern: common(&range_scan.from, &range_scan.to),
-            numeric_only: range_scan.to.is_numeric(),
-            texts: true,
-            ..ScanScrolls::default()
-        };
-        self.source.pages(scan, self.left)
-    }
-
     /// Writes results for coordinates of the set without a scroll.
-    fn write_missing(
-        &mut self,
-        wanted: impl Fn(&Coordinate) -> bool,
-        out: &mut Output,
-    ) -> Result<(), ForwardError> {
+    fn write_missing(&mut self, wanted: impl Fn(&Coordinate) -> bool) -> Result<(), ForwardError> {
         while let Some(coordinate) = self.set.pop_front_if(|listed| wanted(listed)) {
-            self.write_result(&coordinate, None, out)?;
+            self.write(&coordinate, None)?;
         }
         Ok(())
     }
 
     /// Writes one result, unless the limit is reached.
-    fn write_result(
-        &mut self,
-        coordinate: &Coordinate,
-        scroll: Option<&Scroll>,
-        out: &mut Output,
-    ) -> Result<(), ForwardError> {
+    fn write(&mut self, at: &Coordinate, scroll: Option<&Scroll>) -> Result<(), ForwardError> {
         match &mut self.left {
             _ if scroll.is_some_and(Scroll::is_file) => return Ok(()),
             Some(0) => return Ok(()),
             Some(left) => *left -= 1,
             None => {}
         }
-        if self.stage == Stage::Others {
-            out.push(b',');
-        }
-        self.stage = Stage::Others;
-        let coordinate = serde_json::Value::from(coordinate.to_string());
-        out.extend_from_slice(format!("{{\"coordinate\":{coordinate},\"scroll\":").as_bytes());
-        out.json_string(scroll.and_then(|scroll| scroll.text.as_ref()))?;
-        out.push(b'}');
-        Ok(())
+        super::write_text("coordinate", &at.to_string(), scroll, self.body.element())
     }
 }
 

@@ -3,26 +3,38 @@
 //!
 //! Phext text cannot represent named coordinates and paths. A response says how many it omits.
 
+use async_fn_stream::try_fn_stream;
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::header::{HeaderName, HeaderValue};
 use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::{CountScrolls, ListPhexts, ScanScrolls, Scroll};
 
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
-use crate::http::response::Response;
-use crate::notes::pages::{Page, Pages};
-use crate::notes::phext_text::{Writer, numeric};
+use crate::http::response::{self, BodyError, Response, TEXT};
+use crate::notes::pages::Page;
+use crate::notes::phext_text::{encode, numeric};
 use crate::notes::scroll_counts;
 use crate::notes::source::Source;
 
-/// The text of a phext that is being sent.
+/// Phext text whose size has been checked.
 pub struct Text {
-    pages: Pages,
-    scrolls: std::vec::IntoIter<Scroll>,
-    last: bool,
-    writer: Writer,
+    /// After an error, the text is incomplete, and must be aborted.
+    pub pieces: BoxStream<'static, Result<Bytes, ForwardError>>,
     /// Number of scrolls that the text cannot represent.
     pub omitted: u64,
+    /// Applied index of a stale read.
+    pub applied: Option<u64>,
+}
+
+impl Text {
+    pub fn into_response(self) -> Response {
+        let mut response = response::pieces(TEXT, self.pieces.map_err(BodyError::from).boxed());
+        mark_omitted(&mut response, self.omitted);
+        response::mark_stale(&mut response, self.applied);
+        response
+    }
 }
 
 /// Number of scrolls that the response omits.
@@ -46,44 +58,52 @@ pub(super) fn mark_omitted(response: &mut Response, omitted: u64) {
     }
 }
 
-/// Checks the size of a phext's text and opens it. The second value is the applied index of a stale
-/// read.
-///
-/// A phext that fits into one page is measured on that page. For a larger one, the headers are read
-/// first.
+/// Checks the size of a phext's text and opens it.
 ///
 /// # Errors
 /// [`ApiError::ExportTooLarge`] above the limit.
-pub async fn open(
-    call: &Call<'_>,
-    caller: &Caller,
-    phext: String,
-) -> Result<(Text, Option<u64>), ApiError> {
+pub async fn open(call: &Call<'_>, caller: &Caller, phext: String) -> Result<Text, ApiError> {
     let source = Source::as_of(call, caller).await?;
     // Counted first, so that scrolls written meanwhile do not count as omitted.
     let all = count_all(&source, &phext).await?;
     let scan = ScanScrolls { phext, numeric_only: true, texts: true, ..ScanScrolls::default() };
-    let headers = ScanScrolls { texts: false, ..scan.clone() };
-    let mut pages = source.pages(scan, None);
+    let mut pages = source.pages(scan.clone(), None);
     let first = pages.next().await?;
-    let limit = call.app.options.export_max_bytes;
-    let mut size = Size::new(limit);
-    if first.last {
-        size.add_page(&first)?;
-    } else {
-        let mut headers = source.pages(headers, None);
-        loop {
-            let page = headers.next().await?;
-            size.add_page(&page)?;
-            if page.last {
-                break;
+    let mut size = Size::new(call.app.options.export_max_bytes);
+    let add = |scroll: &Scroll| size.add(numeric(scroll)?, scroll.length);
+    let omitted = all.saturating_sub(visit_headers(&source, &scan, &first, add).await?);
+    let applied = first.applied;
+    let scrolls = try_fn_stream(|scrolls| async move {
+        let mut next = Some(first);
+        while let Some(page) = next {
+            for scroll in page.scrolls {
+                scrolls.emit((numeric(&scroll)?, scroll.text.unwrap_or_default())).await;
             }
+            next = pages.try_next().await?;
         }
+        Ok(())
+    });
+    Ok(Text { pieces: encode(scrolls).boxed(), omitted, applied })
+}
+
+/// Visits all scrolls of a scan, and returns their number. Unless they are all on the scan's
+/// `first` page, it reads their headers again.
+pub(super) async fn visit_headers(
+    source: &Source,
+    scan: &ScanScrolls,
+    first: &Page,
+    mut visit: impl FnMut(&Scroll) -> Result<(), ApiError>,
+) -> Result<u64, ApiError> {
+    if first.last {
+        return first.scrolls.iter().try_for_each(visit).map(|()| first.scrolls.len() as u64);
     }
-    let Page { scrolls, applied, last, .. } = first;
-    let omitted = all.saturating_sub(size.scrolls);
-    let text = Text { pages, scrolls: scrolls.into_iter(), last, writer: Writer::new(), omitted };
-    Ok((text, applied))
+    let mut headers = source.pages(ScanScrolls { texts: false, ..scan.clone() }, None);
+    let mut count = 0;
+    while let Some(page) = headers.try_next().await? {
+        page.scrolls.iter().try_for_each(&mut visit)?;
+        count += page.scrolls.len() as u64;
+    }
+    Ok(count)
 }
 
 /// The size of a text so far.
@@ -91,14 +111,12 @@ pub(super) struct Size {
     limit: u64,
     bytes: u64,
     at: [u32; 9],
-    /// Scrolls on the pages so far.
-    scrolls: u64,
 }
 
 impl Size {
     /// The size of an empty text, which may grow to `limit` bytes.
     pub fn new(limit: u64) -> Self {
-        Self { limit, bytes: 0, at: [1; 9], scrolls: 0 }
+        Self { limit, bytes: 0, at: [1; 9] }
     }
 
     /// Adds a scroll of `length` bytes that comes after the previous ones.
@@ -109,34 +127,5 @@ impl Size {
             return Err(ApiError::ExportTooLarge { limit: self.limit });
         }
         Ok(())
-    }
-
-    fn add_page(&mut self, page: &Page) -> Result<(), ApiError> {
-        self.scrolls += page.scrolls.len() as u64;
-        page.scrolls.iter().try_for_each(|scroll| self.add(numeric(scroll)?, scroll.length))
-    }
-}
-
-impl Text {
-    /// The next chunk; `None` at the end.
-    ///
-    /// # Errors
-    /// If a page cannot be read. The text is incomplete then, and must be aborted.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, ForwardError> {
-        let mut out = Vec::new();
-        loop {
-            if self.writer.advance(&mut out) {
-                return Ok(Some(out.into()));
-            }
-            if let Some(scroll) = self.scrolls.next() {
-                self.writer.put(numeric(&scroll)?, scroll.text.unwrap_or_default())?;
-            } else if self.last {
-                return Ok((!out.is_empty()).then(|| out.into()));
-            } else {
-                let page = self.pages.next().await?;
-                self.scrolls = page.scrolls.into_iter();
-                self.last = page.last;
-            }
-        }
     }
 }

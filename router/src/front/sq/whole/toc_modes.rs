@@ -22,7 +22,7 @@ use super::measure::measure;
 use crate::forwarding::response::output::Output;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::response::{self, JSON, Response};
-use crate::notes::pages::{self, Pages, Render};
+use crate::notes::pages::{self, Pages};
 use crate::notes::scroll_counts;
 use crate::notes::source::Source;
 
@@ -85,9 +85,7 @@ pub async fn respond(
             response.body_mut().hold(share);
             Ok(response)
         }
-        "scrolls" => {
-            list(call, caller, phext, pattern(&at), Sizes::new("scrolls", &at, None)).await
-        }
+        "scrolls" => list(call, caller, phext, pattern(&at), mode, &at, None).await,
         "matches" => {
             let scale = parse_choice("scale", at.len(), &[3, 6, 9], "3, 6 or 9")?;
             if scale != at.len() {
@@ -98,7 +96,7 @@ pub async fn respond(
             if scale == 3 {
                 pattern = pattern.map(|end| format!("*/*/{end}"));
             }
-            list(call, caller, phext, pattern, Sizes::new("matches", &at, Some(scale))).await
+            list(call, caller, phext, pattern, mode, &at, Some(scale)).await
         }
         _ => Err(ApiError::BadParameter {
             field: "mode",
@@ -167,48 +165,26 @@ async fn counts(
     Ok((numeric.collect::<Result<_, ApiError>>()?, counts.share))
 }
 
+/// `{"mode":"scrolls","at":[…],"scrolls":[{"coord":"…","bytes":N},…],"count":N}`.
 async fn list(
     call: &Call<'_>,
     caller: &Caller,
     phext: String,
     pattern: Option<String>,
-    render: Sizes,
+    mode: &str,
+    at: &[u64],
+    scale: Option<usize>,
 ) -> Result<Response, ApiError> {
     let limit = pattern.is_none().then_some(0);
     let pattern = pattern.unwrap_or_default();
     let scan = ScanScrolls { phext, pattern, numeric_only: true, ..ScanScrolls::default() };
-    pages::respond(Pages::new(call, caller, scan, limit)?, JSON, render).await
-}
-
-/// `{"mode":"scrolls","at":[…],"scrolls":[{"coord":"…","bytes":N},…],"count":N}`.
-struct Sizes {
-    head: String,
-    count: u64,
-}
-
-impl Sizes {
-    fn new(mode: &str, at: &[u64], scale: Option<usize>) -> Self {
-        let scale = scale.map_or_default(|scale| format!("\"scale\":{scale},"));
-        let head = format!("{{\"mode\":\"{mode}\",{scale}\"at\":{},\"{mode}\":[", json!(at));
-        Self { head, count: 0 }
-    }
-}
-
-impl Render for Sizes {
-    fn begin(&mut self, out: &mut Output) {
-        out.extend_from_slice(self.head.as_bytes());
-    }
-
-    fn scroll(&mut self, scroll: &Scroll, out: &mut Output) -> Result<(), ForwardError> {
-        let comma = if self.count > 0 { "," } else { "" };
-        self.count += 1;
-        let (coordinate, bytes) = (pages::coordinate(scroll)?, scroll.length);
-        let entry = format!("{comma}{{\"coord\":\"{coordinate}\",\"bytes\":{bytes}}}");
-        out.extend_from_slice(entry.as_bytes());
+    let scale = scale.map_or_default(|scale| format!(r#""scale":{scale},"#));
+    let head = format!(r#"{{"mode":"{mode}",{scale}"at":{},"{mode}":["#, json!(at));
+    let element = |scroll: &Scroll, coordinate: String, out: &mut Output| {
+        let element = format!(r#"{{"coord":"{coordinate}","bytes":{}}}"#, scroll.length);
+        out.extend_from_slice(element.as_bytes());
         Ok(())
-    }
-
-    fn end(&mut self, _: bool, out: &mut Output) {
-        out.extend_from_slice(format!("],\"count\":{}}}", self.count).as_bytes());
-    }
+    };
+    let tail = |count, _| format!(r#"],"count":{count}}}"#);
+    pages::respond(Pages::new(call, caller, scan, limit)?, JSON, head, element, tail).await
 }
