@@ -169,6 +169,7 @@ macro_rules! signature_checks {
         }
     };
 }
+pub(super) use signature_checks;
 
 impl ServerCertVerifier for AcceptedKeys {
     fn verify_server_cert(

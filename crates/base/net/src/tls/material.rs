@@ -247,7 +247,7 @@ impl CaMaterial {
     }
 
     fn client(&self, expected: ExpectedPeer) -> Result<Arc<ClientConfig>, Error> {
-        let verifier = PeerVerifier::new(expected, Arc::clone(&self.roots), &provider());
+        let verifier = PeerVerifier { expected, roots: Arc::clone(&self.roots) };
         client_config(&self.own, Arc::new(verifier)).map(Arc::new)
     }
 }

@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
-};
+use rustls::crypto::verify_tls13_signature;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
-    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
+    CertificateError, DigitallySignedStruct, Error, OtherError, PeerIncompatible, RootCertStore,
+    SignatureScheme,
 };
 
 use super::certificate::Certificate;
 use super::identity::{Identity, Role};
-use super::machine::Rejection;
+use super::machine::{Rejection, signature_checks};
+use super::provider;
 
 /// The processes that may be at the other end of a connection.
 #[derive(Clone, Debug)]
@@ -29,10 +29,10 @@ pub(super) enum ExpectedPeer {
 }
 
 /// Accepts only the expected peer.
+#[derive(Debug)]
 pub(super) struct PeerVerifier {
-    expected: ExpectedPeer,
-    roots: Arc<RootCertStore>,
-    algorithms: WebPkiSupportedAlgorithms,
+    pub expected: ExpectedPeer,
+    pub roots: Arc<RootCertStore>,
 }
 
 /// The certificate is valid, but for another process.
@@ -75,22 +75,6 @@ impl fmt::Display for ExpectedPeer {
     }
 }
 
-impl PeerVerifier {
-    pub(super) fn new(
-        expected: ExpectedPeer,
-        roots: Arc<RootCertStore>,
-        provider: &CryptoProvider,
-    ) -> Self {
-        Self { expected, roots, algorithms: provider.signature_verification_algorithms }
-    }
-}
-
-impl fmt::Debug for PeerVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PeerVerifier({})", self.expected)
-    }
-}
-
 impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
@@ -106,7 +90,7 @@ impl ServerCertVerifier for PeerVerifier {
             return Err(CertificateError::Other(rejection).into());
         }
         let parsed = ParsedCertificate::try_from(leaf)?;
-        let algorithms = self.algorithms.all;
+        let algorithms = provider().signature_verification_algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, more, now, algorithms)?;
         let identity = certificate.as_ref().ok().and_then(|read| read.identity.as_ref());
         if identity.is_some_and(|identity| self.expected.includes(identity)) {
@@ -118,25 +102,5 @@ impl ServerCertVerifier for PeerVerifier {
         Err(CertificateError::Other(OtherError(Arc::new(unexpected))).into())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, leaf, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, leaf, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_checks!();
 }
