@@ -97,7 +97,7 @@ test('a watch resumes after the last event', async () => {
     DROPPED,
     { status: 503, headers: { 'Retry-After': '0' } },
     events(['bookmark', { revision: 8 }], ['ready', { revision: 8 }]),
-    { ...events(change(9)), stays: true },
+    { ...events(change(9, 'oats')), stays: true },
   ];
   const requests = await serve(replies, async (url) => {
     const options = { since: 0, texts: true, every: true, onReady: ready.push.bind(ready) };
