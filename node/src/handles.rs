@@ -40,7 +40,6 @@ use crate::gossip::shortages::Shortages;
 use crate::gossip::wall_clocks::{Reading, WallClocks};
 use crate::membership::locator::Locator;
 use crate::membership::removed_node::RemovalWatch;
-use crate::membership::upgrade;
 use crate::membership::version_hold::VersionHold;
 use crate::options::{NodeOptions, mib};
 use crate::placement::healing::HealingReport;
@@ -141,8 +140,7 @@ impl Handles {
 
         let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
         let snapshots = Arc::new(SnapshotSender::new(links, store.clone(), snapshot_bytes_per_s));
-        let reports =
-            Arc::new(peer_reports(&cluster, &storage, &identity.cluster_id, witness.clone()));
+        let reports = Arc::new(peer_reports(node, &storage, &identity.cluster_id, witness.clone()));
         let shortages =
             Arc::new(Shortages::new(reports.admission.clone(), groups.clone(), cluster.clone()));
         let locator = Locator::new(options, cluster.clone(), reports.log_positions.clone());
@@ -228,14 +226,12 @@ fn raft_config(options: &NodeOptions) -> Result<Arc<openraft::Config>, NodeError
 
 /// The tables as they are before any gossip, with what the data directory remembers.
 fn peer_reports(
-    cluster: &Cluster,
+    node: NodeId,
     storage: &Storage,
     cluster_id: &[u8],
     witness: Arc<Witness>,
 ) -> PeerReports {
     let Storage { dir, log, store, disk, .. } = storage;
-    let (node, newest) = (cluster.node, upgrade::newest_recorded(cluster));
-    let is_upgraded = newest > cluster.directory().version();
     PeerReports {
         admission: Arc::new(DiskAdmission::new(node, disk.clone(), log.clone(), store.clone())),
         claims: Arc::default(),
@@ -243,7 +239,7 @@ fn peer_reports(
         link_health: Arc::default(),
         log_positions: Arc::new(LogPositions::open(dir, cluster_id)),
         routers: Arc::default(),
-        version_hold: Arc::new(VersionHold::load(dir, is_upgraded)),
+        version_hold: Arc::new(VersionHold::load(dir)),
         wall_clocks: Arc::new(WallClocks::new(node, Reading::now())),
         witness,
     }

@@ -29,16 +29,11 @@ pub(crate) struct VersionHold {
 }
 
 impl VersionHold {
-    /// `is_upgraded` must be from before this node's announcement, which would hide a rollback.
-    pub(crate) fn load(data_dir: &Path, is_upgraded: bool) -> Self {
+    pub(crate) fn load(data_dir: &Path) -> Self {
         let held = read_number::<u32>(&data_dir.join(HOLD_FILE)).unwrap_or_default();
         let grace_file = data_dir.join(GRACE_FILE);
         let grace_end_ms = Mutex::new(read_number(&grace_file));
-        let hold = Self { held: held.into(), grace_file, grace_end_ms };
-        if !is_upgraded {
-            hold.observe(false);
-        }
-        hold
+        Self { held: held.into(), grace_file, grace_end_ms }
     }
 
     /// Begins the day once all nodes support the next version, and otherwise forgets it.
