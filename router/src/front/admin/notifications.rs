@@ -4,6 +4,8 @@ use bytes::Bytes;
 use futures_util::future::join;
 use http::StatusCode;
 use ranch_api::admin::{NotificationSettings, NotificationStatus};
+use ranch_proto::RequestId;
+use ranch_proto::schema::{MetaCommand, SetSecret, meta_command::Action};
 use ranch_proto::secret_setting::{NOTIFICATIONS, NOTIFICATIONS_OFF};
 
 use super::secrets;
@@ -43,8 +45,12 @@ pub async fn set(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
 }
 
 pub async fn remove(call: &Call<'_>) -> Result<Response, ApiError> {
+    // The request's idempotency key covers only one change, and this one is safe to repeat.
+    let (name, value) = (NOTIFICATIONS_OFF.to_owned(), Bytes::from_static(b"true"));
+    let action = Some(Action::SetSecret(SetSecret { name, value, if_revision: None }));
+    let request_id = RequestId::random_bytes();
+    call.app.forward.meta(MetaCommand { request_id, action, ..<_>::default() }).await?;
     secrets::set(call, NOTIFICATIONS, Bytes::new(), None).await?;
-    secrets::set(call, NOTIFICATIONS_OFF, Bytes::from_static(b"true"), None).await?;
     Ok(show(call))
 }
 
