@@ -27,6 +27,13 @@ pub(crate) struct VersionRaiser {
     stable: Option<(Vec<(NodeId, u64)>, Instant)>,
 }
 
+/// Call this before the node's announcement, which would hide that it was rolled back.
+pub(crate) fn notice_rollback(cluster: &Cluster, version_hold: &VersionHold) {
+    let newest = upgrade::newest_recorded(cluster);
+    let current = cluster.directory().version();
+    version_hold.observe(newest > current);
+}
+
 impl VersionRaiser {
     /// Returns the command that raises the version once that is due.
     pub(super) fn next_command(&mut self, cluster: &Cluster, is_leader: bool) -> Option<Action> {

@@ -27,7 +27,7 @@ use crate::leader::expire_history::{self, ExpireHistory};
 use crate::leader::expire_scrolls::{self, ExpireScrolls};
 use crate::leader::prepare_changes::{self, PrepareChanges};
 use crate::leader::purge_tenants::PurgeTenants;
-use crate::leader::raise_version::VersionRaiser;
+use crate::leader::raise_version::{self, VersionRaiser};
 use crate::leader::run_operations::{self, RunOperations};
 use crate::membership::follow_addresses::{self, FollowAddresses};
 use crate::membership::host_names::{self, SaveAddresses};
@@ -216,6 +216,7 @@ pub(crate) fn spawn_placement(
         concurrent_max: config.placement.moves_at_once as usize,
         replace_dead_after_s: config.placement.replace_dead_after_s,
     };
+    raise_version::notice_rollback(cluster, &reports.version_hold);
     let task = Placement {
         cluster: cluster.clone(),
         groups: groups.clone(),
