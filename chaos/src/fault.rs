@@ -5,6 +5,7 @@
 //! implement `begin` and `heal` in the file of its family. A fault that may have no effect must
 //! count its effects, because a run whose faults had none proves nothing.
 
+pub mod backlog;
 pub mod certs;
 pub mod clock;
 pub mod disk;
@@ -43,7 +44,8 @@ pub struct FaultSpec {
     /// Percentage of packets that are lost.
     #[serde(default = "ten")]
     pub loss_percent: u32,
-    /// Minimum and maximum delay of a packet on a slow link, in milliseconds.
+    /// Minimum and maximum delay of a packet on a slow link, in milliseconds. For backlogs, the
+    /// time by which outbound traffic stalls later than inbound traffic.
     #[serde(default = "slow")]
     pub delay_ms: [u64; 2],
     /// Percentage of packets on a slow link that overtake others.
@@ -124,6 +126,8 @@ pub enum FaultKind {
     AddressChange,
     /// Packets from and to the node are delayed; some are reordered or duplicated.
     SlowLinks,
+    /// Each direction of each of the node's connections stalls, and then delivers its backlog.
+    Backlogs,
     /// The clock of the node jumps, and jumps back at the end.
     ClockJump,
     /// The clock of the node runs too fast or too slowly, and is corrected at the end.
@@ -198,6 +202,7 @@ impl FaultKind {
         match self {
             Self::Kill
             | Self::Pause
+            | Self::Backlogs
             | Self::Restart
             | Self::LostDisk
             | Self::Join
@@ -322,6 +327,8 @@ pub enum ActiveFault {
     Names(names::NameFault),
     /// Delayed packets.
     Link(link::SlowLinks),
+    /// Stalled connections.
+    Backlog(backlog::Backlogs),
     /// Incorrect clocks.
     Clock(clock::SkewedClocks),
     /// Certificate rotations.
@@ -355,6 +362,9 @@ impl ActiveFault {
             Some(Need::Clocks) => {
                 clock::SkewedClocks::begin(injection, ranch, rng).map(Self::Clock)
             }
+            None if injection.spec.kind == FaultKind::Backlogs => {
+                backlog::Backlogs::begin(injection, ranch, rng).map(Self::Backlog)
+            }
             None if injection.spec.kind == FaultKind::TransferStorm => {
                 Ok(Self::Storm(storm::TransferStorm::begin(ranch, rng)))
             }
@@ -384,6 +394,7 @@ impl ActiveFault {
             Self::Throttle(throttle) => throttle.heal().map(Some),
             Self::Names(names) => names.heal(ranch).await.map(|()| None),
             Self::Link(links) => links.heal(ranch).map(Some),
+            Self::Backlog(backlogs) => Ok(Some(backlogs.heal().await)),
             Self::Clock(clocks) => clocks.heal().map(Some),
             Self::Certs(rotation) => Ok(Some(rotation.heal(ranch))),
             Self::Storm(storm) => Ok(Some(storm.heal())),

@@ -52,6 +52,8 @@ pub struct Layout {
     pub host_names: bool,
     /// Seed for delaying packets, if links may be slow. Requires a world.
     pub detour_seed: Option<u64>,
+    /// Whether connections to nodes pass through relays that can stall them. Excludes a world.
+    pub relayed: bool,
     /// Minimum and maximum election timeout in milliseconds; `None` for the default.
     pub election_ms: Option<[u64; 2]>,
     /// Milliseconds between flushes of applied state.
@@ -89,6 +91,7 @@ impl Default for Layout {
             clocks: false,
             host_names: false,
             detour_seed: None,
+            relayed: false,
             election_ms: None,
             flush_interval_ms: 500,
             log_keep_entries: 64,
@@ -113,6 +116,8 @@ pub struct NodeConfig {
     pub name: String,
     /// Its address for other processes.
     pub addr: SocketAddr,
+    /// The address at which it listens, if `addr` belongs to a relay.
+    pub bind: Option<SocketAddr>,
     /// The address of its embedded router, if any.
     pub listen: Option<SocketAddr>,
     /// Its data directory, which may not exist yet.
@@ -154,6 +159,7 @@ impl Layout {
                 id,
                 name: node_name(id),
                 addr: next(),
+                bind: self.relayed.then(&mut next),
                 listen: self.embedded.then(&mut next),
                 zone: (self.zones > 0).then(|| format!("zone{}", (id - 1) % self.zones + 1)),
                 data_dir: disks
@@ -197,7 +203,7 @@ impl Layout {
     /// Addresses for the router, then for each node with its relay and its embedded router, if any.
     fn addresses(&self) -> Result<Vec<SocketAddr>, HarnessError> {
         if self.world.is_none() {
-            let per_node = 1 + usize::from(self.embedded);
+            let per_node = 1 + usize::from(self.relayed) + usize::from(self.embedded);
             return free_ports(1 + self.machines() as usize * per_node);
         }
         let node = |id| {
@@ -256,7 +262,7 @@ impl Layout {
             let _ = writeln!(text, "dir = {certs}");
         }
         for node in nodes {
-            let NodeConfig { id, name, listen, data_dir, zone, .. } = node;
+            let NodeConfig { id, name, bind, listen, data_dir, zone, .. } = node;
             let addr = self.addr_of(node);
             let data_dir = toml::Value::from(data_dir.to_string_lossy().as_ref());
             let _ = write!(
@@ -266,6 +272,9 @@ impl Layout {
             );
             if let Some(zone) = zone {
                 let _ = writeln!(text, "zone = \"{zone}\"");
+            }
+            if let Some(bind) = bind {
+                let _ = writeln!(text, "bind = \"{bind}\"");
             }
             if let Some(listen) = listen {
                 let _ = writeln!(text, "listen = \"{listen}\"");

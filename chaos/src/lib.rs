@@ -8,6 +8,7 @@
 pub mod ageing;
 pub mod bad_day;
 pub mod bugs;
+mod cgroup;
 pub mod check;
 pub mod client;
 pub mod cluster;

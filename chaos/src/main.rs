@@ -118,6 +118,9 @@ struct RunArgs {
     /// Second `ranch` binary for rolling upgrades; a copy of the first if omitted.
     #[arg(long, value_name = "FILE")]
     other_binary: Option<PathBuf>,
+    /// Control group in which each process beside a loud tenant gets a group with its memory limit.
+    #[arg(long, value_name = "DIR")]
+    cgroup: Option<PathBuf>,
     /// Directory for the report.
     #[arg(long, value_name = "DIR", default_value = "chaos-report")]
     report: PathBuf,
@@ -157,7 +160,12 @@ fn code(good: bool) -> ExitCode {
 }
 
 fn run_scenario(args: RunArgs) -> Result<ExitCode, HarnessError> {
-    let scenario = Scenario::find(&args.scenario)?.restrict(args.only)?;
+    let mut scenario = Scenario::find(&args.scenario)?.restrict(args.only)?;
+    if let Some(cgroup) = args.cgroup {
+        let reason = "--cgroup needs the memory limits of a section [neighbour]".to_owned();
+        let no_limits = HarnessError::Scenario { name: args.scenario, reason };
+        scenario.neighbour.as_mut().ok_or(no_limits)?.cgroup = Some(cgroup);
+    }
     if scenario.ranch.topology == Topology::Namespaces && args.world.is_none() {
         return World::enter();
     }

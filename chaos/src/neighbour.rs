@@ -13,6 +13,7 @@ mod tenant_move;
 mod traffic;
 
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -55,6 +56,8 @@ pub struct Neighbour {
     pub node_memory_mb: u64,
     /// `[limits] memory_mb` of the router.
     pub router_memory_mb: u64,
+    /// A control group in which the kernel enforces these limits.
+    pub cgroup: Option<PathBuf>,
     /// The hard limit of open files of each node and of the router; by default that of the harness.
     pub open_files: Option<u64>,
 }
@@ -94,9 +97,15 @@ impl Neighbour {
             node.set_env(MEMORY, Some(&self.node_memory_mb.to_string()));
             // The replicas contain gigabytes when they are compared at the end.
             node.set_env("RANCH_STORAGE_VERIFY_RATE_MB_S", Some("1000"));
+            if let Some(parent) = &self.cgroup {
+                node.cap_memory(parent, self.node_memory_mb)?;
+            }
             if let Some(files) = self.open_files {
                 node.limit_open_files(files, files);
             }
+        }
+        if let Some(parent) = &self.cgroup {
+            ranch.router().cap_memory(parent, self.router_memory_mb)?;
         }
         if let Some(files) = self.open_files {
             ranch.router().limit_open_files(files, files);

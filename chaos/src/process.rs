@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 
+use crate::cgroup::Cgroup;
 use crate::error::HarnessError;
 use crate::reaper::Reaper;
 use crate::wait::until;
@@ -61,12 +62,23 @@ pub struct Process {
     /// Exit status of its last run, unless it was killed.
     status: Option<ExitStatus>,
     reaper: Arc<Reaper>,
+    /// Removed after the process has ended.
+    cgroup: Option<Cgroup>,
 }
 
 impl Process {
     /// Describes a process without starting it.
     pub fn new(recipe: Recipe, reaper: Arc<Reaper>) -> Self {
-        Self { recipe, child: None, started: None, wanted: false, starts: 0, status: None, reaper }
+        let (child, started, status, cgroup) = (None, None, None, None);
+        Self { recipe, child, started, wanted: false, starts: 0, status, reaper, cgroup }
+    }
+
+    /// From the next start on, the kernel ends the process if it needs more than `mib`. The process
+    /// gets a control group below `parent`.
+    pub(crate) fn cap_memory(&mut self, parent: &Path, mib: u64) -> Result<(), HarnessError> {
+        let cgroup = self.cgroup.insert(Cgroup::create(parent, &self.recipe.name, mib)?);
+        self.recipe.wrapper.splice(..0, cgroup.wrapper());
+        Ok(())
     }
 
     /// Sets its limits of open files from the next start on.

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::error::HarnessError;
+use crate::fault::backlog::NodeRelays;
 use crate::fault::{clock, names};
 use crate::layout::{Deployment, Layout, NodeConfig};
 use crate::process::{Process, Recipe};
@@ -50,6 +51,7 @@ pub struct Ranch {
     deployment: Deployment,
     network: Option<Network>,
     relay: Option<Relay>,
+    node_relays: NodeRelays,
     _reaper: Arc<Reaper>,
 }
 
@@ -66,6 +68,8 @@ impl Ranch {
             clock::prepare(&(1..=layout.machines()).collect::<Vec<_>>())?;
         }
         let deployment = layout.prepare_with_certs(&binary)?;
+        let node_relays = NodeRelays::start(&deployment.nodes);
+        let node_relays = node_relays.map_err(HarnessError::io("starting relays"))?;
         let reaper = Arc::new(Reaper::start()?);
         let process = |name: &str, role: &[&str]| {
             let mut args: Vec<_> = role.iter().map(Into::into).collect();
@@ -105,6 +109,7 @@ impl Ranch {
             deployment,
             network,
             relay,
+            node_relays,
             _reaper: reaper,
         })
     }
@@ -249,6 +254,10 @@ impl Ranch {
     pub fn relay(&self) -> Result<&Relay, HarnessError> {
         let reason = "there is no detour for packets".to_owned();
         self.relay.as_ref().ok_or(HarnessError::NoWorld { reason })
+    }
+
+    pub(crate) fn node_relays(&self) -> &NodeRelays {
+        &self.node_relays
     }
 
     /// The address of the router.

@@ -84,8 +84,10 @@ pub fn command(plan: &Plan) -> String {
     let Plan { scenario, seed, slack, .. } = plan;
     let only = if scenario.only.is_empty() { "" } else { " --only " };
     let (name, names) = (&scenario.name, scenario.only.join(","));
+    let cgroup = scenario.neighbour.as_ref().and_then(|neighbour| neighbour.cgroup.as_ref());
+    let cgroup = cgroup.map_or_default(|dir| format!(" --cgroup {}", dir.display()));
     let options = format!("--seed {seed} --minutes {minutes:.2} --slack {slack}");
-    format!("ranch-chaos run {name} {options}{only}{names}")
+    format!("ranch-chaos run {name} {options}{only}{names}{cgroup}")
 }
 
 /// Saves history, faults, picture, verdict and logs in a directory.

@@ -342,6 +342,7 @@ fn layout(plan: &Plan) -> Layout {
         host_names: scenario.faults.iter().any(|fault| fault.kind.needs_names()),
         clocks: scenario.needs(Need::Clocks, *world),
         detour_seed: (has_sites || scenario.needs(Need::Detour, *world)).then_some(*seed),
+        relayed: scenario.has_fault(FaultKind::Backlogs),
         election_ms: scenario.ranch.election_ms,
         ..Layout::default()
     }

@@ -424,6 +424,11 @@ impl Scenario {
     }
 
     fn fits_its_topology(&self) -> Result<(), String> {
+        if self.has_fault(FaultKind::Backlogs)
+            && (self.ranch.topology == Topology::Namespaces || self.has_fault(FaultKind::Exchange))
+        {
+            return Err("Backlogs excludes namespaces and the fault exchange".to_owned());
+        }
         if self.has_fault(FaultKind::CertRotation) && !self.ranch.tls {
             return Err("CertRotation needs `tls = true` in [ranch]".to_owned());
         }
