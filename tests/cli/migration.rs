@@ -55,6 +55,7 @@ async fn an_installation_can_be_imported_repeatedly() {
     // One phext has changed since. The others are skipped because of their checksums.
     ann.insert("notes", "2.1.1/1.1.1/1.1.1", "new").await.unwrap();
     ann.update("index", "1.1.1/1.1.1/1.1.2", "edited").await.unwrap();
+    ann.delete("index", "1.1.1/1.1.1/1.1.1").await.unwrap();
     let again = as_admin(&ranch, import).await;
     let message = refusal(&again);
     assert!(message.contains("phexts that were up to date: 1"), "{message}");
@@ -63,6 +64,8 @@ async fn an_installation_can_be_imported_repeatedly() {
         "{message}"
     );
     assert!(message.contains("1 scroll has another text in the ranch"), "{message}");
+    assert!(message.contains("1 scroll has been deleted in the ranch"), "{message}");
+    assert_eq!(ann.select("index", "1.1.1/1.1.1/1.1.1").await.unwrap().text(), "");
     let edited = ann.select("index", "1.1.1/1.1.1/1.1.2").await.unwrap().text();
     assert_eq!(edited, "edited", "later changes are kept");
     let kept = ann.select("notes", "2.1.1/1.1.1/1.1.1").await.unwrap().text();

@@ -66,6 +66,13 @@ impl PhextClient {
         self.http.ask_json(&call.with_some("long", as_of.map(|_| true))).await
     }
 
+    /// Lists one page of the deleted scrolls that the history has, after the coordinate `after`.
+    pub async fn deleted_entries(&self, after: Option<&str>) -> Result<EntryPage, ClientError> {
+        let call = self.call(Method::GET, "list", format!("listing {}", self.name()));
+        let call = call.with("limit", PAGE).with_some("after", after).with("deleted", true);
+        self.http.ask_json(&call).await
+    }
+
     /// Names of the tenant's phexts.
     pub async fn phexts(&self) -> Result<Vec<String>, ClientError> {
         let call = Call::get("/api/v2/phexts", "listing phexts");

@@ -316,6 +316,11 @@ impl TenantData {
         self.new.as_ref().map(|new| new.tenant_id.as_str())
     }
 
+    /// Whether this is a customer of SQ whose tenant exists, and so may be in use.
+    pub fn is_migrated(&self) -> bool {
+        self.new.is_some() && !self.complete && self.target == Target::Existing
+    }
+
     pub fn scrolls(&self) -> u64 {
         self.files.iter().map(|(_, totals)| totals.scrolls).sum()
     }

@@ -3,7 +3,8 @@
 //!
 //! An interrupted import can be repeated: an existing tenant keeps its settings, a phext whose
 //! checksum is the same is skipped, and a scroll that has been changed since is kept unless
-//! `--update` or `--replace` is given. A disabled or full tenant is reported, and stops no other.
+//! `--update` or `--replace` is given. Likewise, what a migrated customer has deleted stays
+//! deleted while the history has it. A disabled or full tenant is reported, and stops no other.
 //!
 //! `--replace` deletes a scroll only if the files were read completely, are not empty, and all
 //! their scrolls were stored.
@@ -282,6 +283,9 @@ impl<'a> Migration<'a> {
         }
         let transfers = &Transfers { client: scrolls, file_max_bytes: self.file_max_bytes };
         let mut listed = Listed::of(transfers, source, extent.scrolls).await?;
+        if tenant.is_migrated() && !policy.overwrites() {
+            listed.add_deleted(&transfers.client).await?;
+        }
         let mut source = source.clone();
         // The record of an export needs the contents of each file.
         if record.is_none() && !skip_same(&mut source, &mut listed, policy, phexts, bar) {
@@ -346,7 +350,7 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    /// Reports the files that were skipped as unchanged, and the scrolls that were not replaced.
+    /// Reports what was skipped as unchanged or deleted, and the scrolls that were not replaced.
     fn report_kept(&mut self, name: &str, unchanged: u64, kept: &[Coordinate]) {
         if let Some(record) = &self.exported {
             if unchanged > 0 {
@@ -362,7 +366,15 @@ impl<'a> Migration<'a> {
                      them in the file, and store it with `ranch import FILE --at PATH --update`"
                 )
             }));
-        } else if let Some(first) = kept.first() {
+            return;
+        }
+        if unchanged > 0 {
+            self.report.problems.push(format!(
+                "{name}: {} been deleted in the ranch; --update stores all texts of the file",
+                counted_as(unchanged, "scroll has", "scrolls have")
+            ));
+        }
+        if let Some(first) = kept.first() {
             self.report.problems.push(format!(
                 "{name}: {} another text in the ranch, which was kept, such as {first}; --update \
                  stores the texts of the file",

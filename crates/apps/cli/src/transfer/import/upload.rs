@@ -43,7 +43,7 @@ pub enum Outcome {
     Same,
     /// The ranch has another text, which was kept.
     Kept,
-    /// The file is as it was exported, so it was not sent.
+    /// It was not sent, because the file is as it was exported, or the scroll must stay deleted.
     Unchanged,
     Refused(ClientError),
 }
@@ -189,6 +189,7 @@ impl Upload<'_> {
             _ if self.exported.is_some_and(|it| it.is_unchanged(&scroll.at, &contents)) => {
                 Outcome::Unchanged
             }
+            _ if self.listed.is_deleted(&scroll.phext, &scroll.at) => Outcome::Unchanged,
             Some(listed) if is_same(listed) => Outcome::Same,
             Some(_) => Outcome::Kept,
             None => Outcome::Stored,
