@@ -231,7 +231,8 @@ pub enum ImportError {
     #[error(
         "{name} contains the byte 0x02 or 0x03, with which libphext joins phexts, but does not end \
          with 0x03: it may be truncated; nothing of it was stored. If these bytes belong to the \
-         texts, add `--format phext`"
+         texts, add `--format phext` to an import of this file alone, with its `--phext` and its \
+         tenant's key"
     )]
     OpenChain { name: String },
     #[error("{}, see above: remove the causes and import again", counted(*count, "problem"))]
