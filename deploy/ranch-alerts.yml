@@ -3,7 +3,8 @@
 # An alert with the label `code` reports the check of `ranch status` that has this code.
 # Summaries look up a node's name, because a join would lose the alert if that series were missing.
 #
-# Load this file with `rule_files: [ranch-alerts.yml]`. Scrape all routers with one job, `ranch`.
+# Load this file with `rule_files: [ranch-alerts.yml]`. Scrape a cluster's routers with one job,
+# `ranch`. Give each further cluster its own job, `ranch-NAME`.
 #
 # `panel` of an alert links to its panel in Grafana, if ranch-dashboard.json was imported there and
 # the external label `grafana` of Prometheus is the address of Grafana.
@@ -13,8 +14,8 @@ groups:
       - alert: RanchCheckFails
         # Every check that has no alert of its own below.
         expr: >-
-          max by (code, level, remedy) (ranch_check_findings{
-          code!~"node_down|no_leader|replica_stuck|replica_late|disk_full|disk_low|backup_overdue|backup_failed"
+          max by (job, code, level, remedy) (ranch_check_findings{
+          code!~"node_down|no_leader|replica_stuck|replica_late|disk_full|disk_low|backup_overdue|backup_failed|cluster_split"
           }) > 0
         for: 10m
         labels: { severity: ticket }
@@ -24,26 +25,28 @@ groups:
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=7"
 
       - alert: RanchRouterDown
-        expr: up{job="ranch"} == 0
+        # Service discovery can remove a target, which then has no `up`.
+        expr: up{job=~"ranch|ranch-.+"} == 0 or on () absent(ranch_ready)
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "The router {{ $labels.instance }} does not answer"
+          summary: "{{ if $labels.instance }}The router {{ $labels.instance }} does not answer{{ else }}Prometheus scrapes no router{{ end }}"
           remedy: "see the end of systemctl status ranch-router on that machine"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=3"
 
       - alert: RanchNodeDown
-        expr: max by (node) (ranch_up) == 0
+        # Most routers decide, because a node that is cut off still answers its own machine's router.
+        expr: avg by (job, node) (ranch_up) < 0.5
         for: 1m
         labels: { severity: page, code: node_down }
         annotations:
-          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} does not answer: another failure may interrupt service"
+          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} does not answer: another failure may interrupt service"
           remedy: "start the node or repair its network; `ranch doctor` on its machine finds the cause. If all addresses have changed, run `ranch node reconnect HOST`. If the machine is lost, add another and run `ranch node remove NAME`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=2"
 
       - alert: RanchNotReady
         # Also fires when no node answers, so that there are no metrics of groups.
-        expr: min by (instance) (ranch_ready) == 0
+        expr: min by (job, instance) (ranch_ready) == 0
         for: 15s
         labels: { severity: page }
         annotations:
@@ -53,7 +56,7 @@ groups:
 
       - alert: RanchShardWithoutLeader
         # A leader without a majority does not count.
-        expr: sum by (group) (max by (node, group) (ranch_raft_is_leader)) == 0
+        expr: sum by (job, group) (max by (job, node, group) (ranch_raft_is_leader)) == 0
         for: 15s
         labels: { severity: page, code: no_leader }
         annotations:
@@ -61,9 +64,17 @@ groups:
           remedy: "bring back the group's nodes with their data, or repair the network. If their disks are lost, see the finding `majority_lost`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=4"
 
+      - alert: RanchClusterSplit
+        expr: max by (job) (ranch_check_findings{code="cluster_split"}) > 0
+        labels: { severity: page, code: cluster_split }
+        annotations:
+          summary: "Nodes that a recovery declared lost have kept serving: the two sides diverge"
+          remedy: "stop the nodes of one side at once; see 'If a lost node returns' in docs/how-to/recovery.md"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=7"
+
       - alert: RanchReplicaBehind
         # A replica may lag for a while after a restart.
-        expr: max by (group) (ranch_raft_follower_lag_entries) > 10000
+        expr: max by (job, group) (ranch_raft_follower_lag_entries) > 10000
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -73,7 +84,7 @@ groups:
 
       - alert: RanchReplicaStuck
         # The range bridges short bursts of progress.
-        expr: max(max_over_time(ranch_check_findings{code="replica_stuck"}[2m])) > 0
+        expr: max by (job) (max_over_time(ranch_check_findings{code="replica_stuck"}[2m])) > 0
         for: 5m
         labels: { severity: page, code: replica_stuck }
         annotations:
@@ -83,16 +94,16 @@ groups:
 
       - alert: RanchReplicaAppliesLate
         # A replica may apply late for a while after a restart.
-        expr: max by (node, group) (ranch_raft_apply_late_seconds) > 300
+        expr: max by (job, node, group) (ranch_raft_apply_late_seconds) > 300
         labels: { severity: ticket, code: replica_late }
         annotations:
-          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} applies the log of group {{ $labels.group }} late"
+          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} applies the log of group {{ $labels.group }} late"
           remedy: "check the node's disk and processors with `ranch doctor`, and the load with `ranch tenant top`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=27"
 
       - alert: RanchElections
         # One after a restart is normal. More mean that heartbeats arrive too late.
-        expr: max by (group) (increase(ranch_raft_elections_total[15m])) > 5
+        expr: max by (job, group) (increase(ranch_raft_elections_total[15m])) > 5
         labels: { severity: ticket }
         annotations:
           summary: "Group {{ $labels.group }} changes its leader repeatedly"
@@ -100,20 +111,23 @@ groups:
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=21"
 
       - alert: RanchDiskFull
-        expr: max by (node) (ranch_disk_full) == 1
+        expr: max by (job, node) (ranch_disk_full) == 1
         labels: { severity: page, code: disk_full }
         annotations:
-          summary: "The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} is full: writes that need it fail with 507"
+          summary: "The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} is full: writes that need it fail with 507"
           remedy: "free space on that disk, delete scrolls, or add a node"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=6"
 
       - alert: RanchDiskFilling
-        # Twice the reserve leaves time to act before writes are rejected.
-        expr: min by (node) (ranch_disk_free_bytes / ranch_disk_reserve_bytes) < 2
+        # Twice the reserve leaves time to act before writes are rejected. The check also knows
+        # the tenants' shares.
+        expr: >-
+          min by (job, node) (ranch_disk_free_bytes / ranch_disk_reserve_bytes) < 2
+          or on (job) max by (job) (ranch_check_findings{code="disk_low"}) > 0
         for: 5m
         labels: { severity: ticket, code: disk_low }
         annotations:
-          summary: "The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} is nearly full"
+          summary: "{{ if $labels.node }}The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} is nearly full{{ else }}A tenant has nearly used its share of the disks{{ end }}"
           remedy: "free space on that disk, or add a node"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=30"
 
@@ -121,39 +135,42 @@ groups:
         # Every write and every vote waits for an fsync. 0.1 s is the interval of heartbeats.
         expr: >-
           histogram_quantile(0.99,
-          sum by (node, le) (rate(ranch_log_fsync_seconds_bucket[5m]))) > 0.1
+          sum by (job, node, le) (rate(ranch_log_fsync_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Slow fsyncs on node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }}: p99 {{ $value | humanizeDuration }}"
+          summary: "Slow fsyncs on node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }}: p99 {{ $value | humanizeDuration }}"
           remedy: "run `ranch doctor` there; check which other processes write to that disk"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=31"
 
       - alert: RanchDatabaseStopped
         expr: >-
-          max by (node, db) (ranch_rocksdb_writes_stopped) > 0
-          or max by (node, db) (delta(ranch_rocksdb_background_errors[5m])) > 0
+          max by (job, node, db) (ranch_rocksdb_writes_stopped) > 0
+          or max by (job, node, db) (delta(ranch_rocksdb_background_errors[5m])) > 0
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "The {{ $labels.db }} database of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} does not accept writes"
+          summary: "The {{ $labels.db }} database of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} does not accept writes"
           remedy: "the journal has the reason; to replace a failing disk, see docs/how-to/nodes.md"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=33"
 
       - alert: RanchCompactionsBehind
-        expr: max by (node, db) (ranch_rocksdb_delayed_write_bytes_per_second) > 0
+        expr: max by (job, node, db) (ranch_rocksdb_delayed_write_bytes_per_second) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} slows down writes until compactions catch up"
+          summary: "Node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} slows down writes until compactions catch up"
           remedy: "raise [storage] compaction_rate_mb_s, or add a machine"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=34"
 
       - alert: RanchErrors
-        # One in a hundred responses is a server error.
+        # One in a hundred requests fails through the cluster's fault. The HTTP status does not show
+        # that: a full quota is a 507, and a failed MCP tool a 200. Full disks have their own alert.
         expr: >-
-          sum(rate(ranch_http_request_seconds_count{status=~"5.."}[5m]))
-          / sum(rate(ranch_http_request_seconds_count[5m])) > 0.01
+          sum by (job) (rate(ranch_http_errors_total{
+          kind=~"unavailable|overloaded|outcome-unknown|upgrade-pending|no-similarity|no-randomness|garbled"
+          }[5m]))
+          / sum by (job) (rate(ranch_http_request_seconds_count{endpoint!="health"}[5m])) > 0.01
         for: 5m
         labels: { severity: page }
         annotations:
@@ -162,10 +179,10 @@ groups:
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=11"
 
       - alert: RanchSlow
-        # Without long polling, whose requests wait for changes, and administration.
+        # Without long polling, whose requests wait for changes, administration and monitoring.
         expr: >-
           histogram_quantile(0.95,
-          sum by (le) (rate(ranch_http_request_seconds_bucket{endpoint!~"watch|admin"}[5m]))) > 0.5
+          sum by (job, le) (rate(ranch_http_request_seconds_bucket{endpoint!~"watch|admin|health|metrics"}[5m]))) > 0.5
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -182,7 +199,7 @@ groups:
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=15"
 
       - alert: RanchTenantNearQuota
-        expr: max by (tenant) (ranch_tenant_quota_ratio) > 0.9
+        expr: max by (job, tenant) (ranch_tenant_quota_ratio) > 0.9
         for: 1h
         labels: { severity: ticket }
         annotations:
@@ -193,7 +210,7 @@ groups:
       - alert: RanchTenantOverloaded
         # Bursts are normal. Other tenants are not affected.
         expr: >-
-          sum by (tenant) (rate(ranch_router_tenant_rejections_total{tenant!="_other"}[5m])) > 1
+          sum by (job, tenant) (rate(ranch_router_tenant_rejections_total{tenant!="_other"}[5m])) > 1
         for: 30m
         labels: { severity: ticket }
         annotations:
@@ -211,7 +228,7 @@ groups:
 
       - alert: RanchVersionsDiffer
         # An upgrade takes less time.
-        expr: count(count by (version) (ranch_build_info)) > 1
+        expr: count by (job) (count by (job, version) (ranch_build_info)) > 1
         for: 6h
         labels: { severity: ticket }
         annotations:
@@ -224,7 +241,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "The {{ $labels.certificate }} certificate of {{ if $labels.node }}node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }}{{ else }}{{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.certificate }} certificate of {{ if $labels.node }}node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }}{{ else }}{{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
           remedy: "run `ranch certs rotate` and copy the files, see docs/how-to/tls.md"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=64"
 
@@ -232,22 +249,22 @@ groups:
         expr: increase(ranch_state_mismatches_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "Replicas of a shard differed, as node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{node='%s'})` $labels.node | query }} ({{ .Labels.name }}){{ end }} reports"
+          summary: "Replicas of a shard differed, as node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} reports"
           remedy: "the cluster replaces the replica that `ranch status` names; find out the cause"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=25"
 
       - alert: RanchBackupOld
-        # A daily backup may be late once. Also fires if there was never a backup.
-        expr: min(ranch_backup_age_seconds) > 36 * 3600
-        for: 12h
+        # The age alone would fire for a new cluster or a weekly schedule, and miss a node's own disk.
+        expr: max by (job) (ranch_check_findings{code="backup_overdue"}) > 0
+        for: 10m
         labels: { severity: ticket, code: backup_overdue }
         annotations:
-          summary: "No complete backup for {{ $value | humanizeDuration }}"
+          summary: "No recent backup would outlast the nodes' disks; `ranch status` has the reason"
           remedy: "add a schedule: `ranch backup DIR --every 1h`"
-          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=40"
+          panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=7"
 
       - alert: RanchBackupFailed
-        expr: max(ranch_backup_failed) == 1
+        expr: max by (job) (ranch_backup_failed) == 1
         for: 10m
         labels: { severity: ticket, code: backup_failed }
         annotations:

@@ -117,8 +117,13 @@ fn promtool(args: &[&str], file: &Path) -> Option<Output> {
 /// nothing is expected.
 fn evaluate(exprs: &[String], metrics: &str, file: &Path) -> Option<String> {
     let lines = metrics.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
-    // Prometheus itself adds a series for each target and for each alert.
-    let own = ["up", "ALERTS{alertname=\"RanchSlow\",alertstate=\"firing\"}"];
+    // Prometheus itself adds a series for each target and for each alert. A healthy cluster
+    // causes no errors.
+    let own = [
+        "up",
+        "ALERTS{alertname=\"RanchSlow\",alertstate=\"firing\"}",
+        "ranch_http_errors_total{kind=\"garbled\"}",
+    ];
     let all = lines.map(series).chain(own.iter().map(|name| series(&format!("{name} 1"))));
     let input: Vec<_> = all.map(|s| json!({"series": s, "values": "1+1x30"})).collect();
     let test = |expr| json!({"expr": expr, "eval_time": EVALUATED_AT, "exp_samples": []});
@@ -189,8 +194,14 @@ fn each_alert_links_to_a_panel_about_its_metrics() {
         let (owner, used) = (&alert.owner, alert.metrics());
         assert!(!used.is_disjoint(&shown), "{owner}: {used:?}, but its panel shows {shown:?}");
     }
-    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/ranch-alerts.yml");
-    if let Some(output) = promtool(&["check", "rules"], &rules) {
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn the_rules_are_valid_and_fire_when_they_should() {
+    for (verb, file) in [("check", "deploy/ranch-alerts.yml"), ("test", "tests/api/alerts.yml")] {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        if let Some(Output { status, stdout, stderr }) = promtool(&[verb, "rules"], &file) {
+            assert!(status.success(), "{}", String::from_utf8_lossy(&[stdout, stderr].concat()));
+        }
     }
 }

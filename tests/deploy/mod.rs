@@ -350,8 +350,8 @@ fn alerts_use_existing_metrics(machines: &Machines) {
         let base = name.strip_suffix("_bucket").or_else(|| name.strip_suffix("_count"));
         base.unwrap_or(name).to_owned()
     };
-    // This metric exists only while a tenant is near its quota.
-    let conditional = ["ranch_tenant_quota_ratio"];
+    // These exist only while a tenant is near its quota, and after an error.
+    let conditional = ["ranch_tenant_quota_ratio", "ranch_http_errors_total"];
     let unknown = named.iter().filter(|name| {
         !known.contains(**name) && !known.contains(&*base(name)) && !conditional.contains(*name)
     });
