@@ -252,9 +252,9 @@ checks! {
     BACKUP_OVERDUE = warning("backup_overdue", "add a schedule: `ranch backup DIR --every 1h`");
     BACKUP_UNENCRYPTED = warning(
         "backup_unencrypted",
-        "create a key with `ranch backup --new-key FILE`, back up to a new prefix with \
-         `--encryption-key-file FILE`, then delete the old backups and run `ranch backup --forget \
-         NAME`",
+        "create a key with `ranch backup --new-key FILE`, and keep a copy elsewhere. Move your \
+         schedule or job to a new prefix, with `--encryption-key-file FILE`. After its first \
+         backup, run `ranch backup --forget NAME`, and delete the old backups",
     );
     RESTORE_UNFINISHED = warning(
         "restore_unfinished",
