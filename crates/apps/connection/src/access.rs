@@ -189,7 +189,7 @@ impl Request<'_> {
     }
 }
 
-fn is_listening(url: &str) -> bool {
+pub(crate) fn is_listening(url: &str) -> bool {
     let addrs = url.split_once("://").and_then(|(_, addr)| addr.to_socket_addrs().ok());
     let connect = |addr| TcpStream::connect_timeout(&addr, LOCAL_CONNECT_TIMEOUT).is_ok();
     addrs.into_iter().flatten().any(connect)

@@ -8,6 +8,7 @@ use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_proto::api_key::Secret;
 
 use crate::ConnectionError;
+use crate::access::is_listening;
 use crate::key_file;
 use crate::options::LocalArgs;
 use crate::ownership;
@@ -99,9 +100,18 @@ impl LocalConfig {
     }
 
     /// Address at which a client on this machine reaches the router: that of a running `ranch up`,
-    /// which may have been started with `--listen`, or the configured one.
+    /// which may have been started with `--listen`, an embedded one, or the configured one.
     pub fn router_url(&self) -> String {
-        self.running_url().unwrap_or_else(|| self.configured_url())
+        self.running_url().or_else(|| self.embedded_url()).unwrap_or_else(|| self.configured_url())
+    }
+
+    /// Address of the router in one of this machine's nodes, if no separate router is running.
+    fn embedded_url(&self) -> Option<String> {
+        let mut embedded = self.config.nodes.iter().filter_map(|node| {
+            let listen = node.listen.as_deref().filter(|_| is_this_machine(&node.addr))?;
+            Some(self.url_of(listen))
+        });
+        embedded.find(|url| is_listening(url)).filter(|_| !is_listening(&self.configured_url()))
     }
 
     /// Address of the router of a running `ranch up`.
@@ -114,7 +124,10 @@ impl LocalConfig {
 
     /// Address at which a client on this machine reaches the configured router.
     pub fn configured_url(&self) -> String {
-        let listen = &self.config.router.listen;
+        self.url_of(&self.config.router.listen)
+    }
+
+    fn url_of(&self, listen: &str) -> String {
         let (host, port) = host_and_port(listen).unwrap_or(("127.0.0.1", 1337));
         let scheme = if self.https_cert().is_some() { "https" } else { "http" };
         match host {
@@ -251,6 +264,20 @@ mod tests {
         assert_eq!(local.demo_key(), None);
         fs::write(dir.path().join(DEMO_KEY_FILE), "pmb-v1-00\n").unwrap();
         assert_eq!(local.demo_key().unwrap().expose(), "pmb-v1-00");
+    }
+
+    #[test]
+    fn an_embedded_router_is_used_unless_a_separate_one_is_running() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut local = LocalConfig::load(&args(dir.path().to_str(), &shipped())).unwrap();
+        let ports = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let [embedded, separate] = ports.each_ref().map(|it| it.local_addr().unwrap());
+        local.config.nodes[1].listen = Some(embedded.to_string());
+        local.config.router.listen = separate.to_string();
+        assert_eq!(local.router_url(), format!("http://{separate}"));
+        // Nothing can listen on this port.
+        local.config.router.listen = "127.0.0.1:0".to_owned();
+        assert_eq!(local.router_url(), format!("http://{embedded}"));
     }
 
     #[test]
