@@ -15,7 +15,7 @@ use crate::lifecycle::join::last_error;
 use crate::lifecycle::status::{has_caught_up, wait, wait_until_settled};
 use crate::lifecycle::{LIMIT, TENANT, load, one_node, start};
 use crate::support::{
-    BINARY, cli, judge_without_failures, metric_values, ranch_with, stdout, wait_until,
+    BINARY, cli, judge_without_failures, metric_values, ranch_with, refusal, stdout, wait_until,
 };
 
 /// Formats and protocols of the previous release.
@@ -206,6 +206,27 @@ async fn an_upgrade_holds_the_version_for_a_day() {
     node.start().unwrap();
     wait(&ranch, "the newest version", |now| now.cluster_version == FORMATS.max).await;
     assert!(now_ms() > end_ms, "the version has risen too early");
+}
+
+#[tokio::test]
+async fn an_archive_at_the_old_version_protects_later_writes_from_a_purge() {
+    let mut ranch = Ranch::prepare(BINARY, &one_node()).unwrap();
+    ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
+    let key = start(&mut ranch).await;
+    let (archive, purge) =
+        (["tenant", "archive", TENANT, "-"], ["tenant", "purge", TENANT, "--yes"]);
+    stdout(&cli(&ranch, &key, archive).await);
+    stdout(&cli(&ranch, &key, ["write", "late", "oats"]).await);
+    assert!(refusal(&cli(&ranch, &key, purge).await).contains("since its last archive"));
+
+    let node = ranch.node(1).unwrap();
+    node.stop(LIMIT).await.unwrap();
+    node.set_env(VERSIONS, None);
+    node.start().unwrap();
+    ranch.raise_version().await.unwrap();
+    assert!(refusal(&cli(&ranch, &key, purge).await).contains("since its last archive"));
+    assert!(stdout(&cli(&ranch, &key, archive).await).contains("oats"));
+    stdout(&cli(&ranch, &key, purge).await);
 }
 
 async fn assert_held(hold: fn(&mut Ranch)) {

@@ -3,21 +3,29 @@
 //!
 //! A tenant that has changed since its last archive is only disabled, unless the purge is forced.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::StatusCode;
-use ranch_proto::RequestId;
 use ranch_proto::schema::patch_tenant::Field;
-use ranch_proto::schema::{MetaCommand, PatchTenant, TenantRecord, meta_command::Action};
+use ranch_proto::schema::{
+    MetaCommand, MetaStatus, PatchTenant, SetSecret, TenantRecord, meta_command::Action,
+};
 use ranch_proto::versions::Feature;
+use ranch_proto::{Directory, RequestId};
 
 use super::{State, TenantStatus, change, propose_for_tenant};
 use crate::forwarding::auth::confirmations;
-use crate::forwarding::{ApiError, App, Call};
+use crate::forwarding::{ApiError, App, Call, ForwardError};
 use crate::http::response::{self, Response};
 
 /// Time after which no router accepts the writes of a tenant that was disabled (R16).
 const DISABLING: Duration = Duration::from_secs(1);
+/// The setting with the archives that were taken before tenants' records could hold a revision. It
+/// is a JSON object with the revision for each tenant generation.
+const EARLY_ARCHIVES: &str = "early-archives";
+/// Maximum attempts to record an archive while others change that setting.
+const ATTEMPTS_MAX: usize = 20;
 
 /// Starts the deletion and waits for its end (200). If it takes longer than a request may, it
 /// continues in the background (202).
@@ -44,14 +52,15 @@ pub async fn purge(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
 async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
     confirmations::confirm(call.app).await?;
     let tenant = call.app.directory().read().tenants.get(id).cloned();
-    let Some(tenant) = tenant.filter(|it| it.archived_revision.is_some() && !it.purging) else {
-        return Ok(());
-    };
+    let Some(tenant) = tenant.filter(|it| !it.purging) else { return Ok(()) };
+    let (early, _) = early_archives(&call.app.directory().read());
+    let archived = tenant.archived_revision.or_else(|| early.get(&tenant.generation).copied());
+    let Some(archived) = archived else { return Ok(()) };
     // The idempotency key belongs to the purge itself.
     change::set_enabled(&Call { retry_key: None, ..*call }, id, false).await?;
     tokio::time::sleep(DISABLING).await;
     let usage = call.app.forward.usage((&tenant).into(), id).await?;
-    if tenant.archived_revision == Some(usage.revision) {
+    if archived == usage.revision {
         return Ok(());
     }
     let reason = format!(
@@ -63,19 +72,54 @@ async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
 
 /// Records the revision of a complete archive. A failure does not spoil the archive.
 pub(super) async fn record_archive(app: &App, tenant: &TenantRecord, revision: u64) {
-    let archived_revision = Some(revision);
-    let is_allowed = app.directory().read().allows(Feature::ArchivedRevisions);
-    if !is_allowed || tenant.archived_revision == archived_revision {
+    if tenant.archived_revision == Some(revision) {
         return;
     }
-    let action = Some(Action::PatchTenant(PatchTenant {
-        id: tenant.id.clone(),
-        fields: vec![Field::ArchivedRevision.into()],
-        values: Some(TenantRecord { archived_revision, ..TenantRecord::default() }),
-    }));
-    let request_id = RequestId::random_bytes();
-    let command = MetaCommand { request_id, action, ..MetaCommand::default() };
-    if let Err(error) = app.forward.meta(command).await {
+    if let Err(error) = store_revision(app, tenant, revision).await {
         tracing::warn!(tenant = tenant.id, %error, "cannot record an archive for a later purge");
     }
+}
+
+async fn store_revision(
+    app: &App,
+    tenant: &TenantRecord,
+    revision: u64,
+) -> Result<(), ForwardError> {
+    for _ in 0..ATTEMPTS_MAX {
+        let action = Some(recording(&app.directory().read(), tenant, revision));
+        let request_id = RequestId::random_bytes();
+        let command = MetaCommand { request_id, action, ..MetaCommand::default() };
+        let status = app.forward.meta(command).await?.status();
+        match status {
+            MetaStatus::MetaOk => return Ok(()),
+            MetaStatus::MetaExists => app.catch_up().await?,
+            _ => break,
+        }
+    }
+    Err(ForwardError::Unavailable)
+}
+
+/// The change that records an archive's revision at the current cluster version.
+fn recording(directory: &Directory, tenant: &TenantRecord, revision: u64) -> Action {
+    if directory.allows(Feature::ArchivedRevisions) {
+        let values = TenantRecord { archived_revision: Some(revision), ..TenantRecord::default() };
+        return Action::PatchTenant(PatchTenant {
+            id: tenant.id.clone(),
+            fields: vec![Field::ArchivedRevision.into()],
+            values: Some(values),
+        });
+    }
+    let (mut early, setting_revision) = early_archives(directory);
+    early.insert(tenant.generation, revision);
+    Action::SetSecret(SetSecret {
+        name: EARLY_ARCHIVES.to_owned(),
+        value: serde_json::to_vec(&early).unwrap_or_default().into(),
+        if_revision: Some(setting_revision),
+    })
+}
+
+/// The value of [`EARLY_ARCHIVES`], and that setting's revision.
+fn early_archives(directory: &Directory) -> (BTreeMap<u64, u64>, u64) {
+    let stored = directory.secrets.get(EARLY_ARCHIVES).cloned().unwrap_or_default();
+    (serde_json::from_slice(&stored.value).unwrap_or_default(), stored.revision)
 }
