@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ranch_proto::schema::{
-    HealingStatus, Loads, MarkNodeLost, NodeHealing, NodeRecord, ShardRecord, meta_command::Action,
-    node_healing::Step,
+    HealingStatus, Loads, MarkNodeLost, NodeHealing, NodeRecord, PlanShards, ShardGoal,
+    ShardRecord, meta_command::Action, node_healing::Step,
 };
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 
@@ -89,6 +89,9 @@ pub fn heal(directory: &Directory, view: &LeaderView<'_>) -> Decision {
             (false, true) => healer.progress(node),
         };
         if wait == Some(Duration::ZERO) {
+            if node.lost {
+                commands.extend(healer.cancel_replacement(node));
+            }
             commands.push(Action::MarkNodeLost(MarkNodeLost { id: node.id, lost: !node.lost }));
         }
         let replicas = healer.shards_on(node).count() as u32;
@@ -180,6 +183,20 @@ impl Healer<'_> {
         let presence = self.view.presences.of(NodeId(node.id));
         let factor = 2_u32.pow(presence.losses.saturating_sub(1).min(DOUBLINGS_MAX));
         (self.delay.min(PROBATION_MAX) * factor).saturating_sub(presence.lasted)
+    }
+
+    /// Resets the goals of the shards that a returned node still has, unless they are moving. The
+    /// next plan would otherwise move these replicas away, and copy others to the node instead.
+    fn cancel_replacement(&self, node: &NodeRecord) -> Option<Action> {
+        let shards: Vec<ShardGoal> = self
+            .shards_on(node)
+            .filter(|(it, _)| it.move_ms == 0 && !it.goal_nodes().contains(&NodeId(node.id)))
+            .map(|(it, _)| ShardGoal {
+                shard: it.id,
+                nodes: it.nodes().into_iter().map(|id| id.0).collect(),
+            })
+            .collect();
+        (!shards.is_empty()).then_some(Action::PlanShards(PlanShards { shards }))
     }
 
     /// How far the replacement of a lost node has come.

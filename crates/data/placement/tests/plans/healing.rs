@@ -192,6 +192,17 @@ fn no_replica_begins_to_leave_a_node_that_has_returned() {
 }
 
 #[test]
+fn a_returned_node_keeps_the_replicas_that_it_still_has() {
+    let mut world = World::new("----");
+    world.dead.insert(4);
+    world.run(12);
+    assert_eq!(world.step(4), Some((Step::Moving, None)));
+    world.dead.clear();
+    world.run(30);
+    assert_eq!((world.is_healed(), world.started_moves), (true, 0));
+}
+
+#[test]
 fn replicas_do_not_follow_a_node_that_comes_and_goes() {
     for (away, back, moves) in [(9, 1, 0), (20, 9, 6), (20, 19, 18)] {
         let mut world = World::new("----");
