@@ -19,9 +19,9 @@ pub fn available_nodes(directory: &Directory) -> Vec<(NodeId, &str)> {
 }
 
 impl Directory {
-    /// The zones of the nodes that may get replicas.
+    /// The zones of the nodes that are not leaving. A lost node counts, because it may return.
     pub fn zones(&self) -> BTreeSet<&str> {
-        let zones = available_nodes(self).into_iter().map(|(_, zone)| zone);
+        let zones = self.nodes.values().filter(|node| !node.leaving).map(|node| node.zone.as_str());
         zones.filter(|zone| !zone.is_empty()).collect()
     }
 

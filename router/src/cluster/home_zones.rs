@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ranch_api::admin::{Check, Cluster};
+use ranch_placement::available_nodes;
 use ranch_proto::directory::TenantKind;
 use ranch_proto::schema::{MoveReason, TenantRecord};
 use ranch_proto::{Directory, GroupId, NodeId};
@@ -69,7 +70,7 @@ pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
 
 fn obstacle_of_zone(directory: &Directory, zone: &str) -> Option<Obstacle> {
     let homes = directory.home_zones();
-    if !directory.zones().contains(zone) {
+    if available_nodes(directory).iter().all(|(_, other)| *other != zone) {
         return Some(Obstacle::NoNode);
     }
     // A zone gets its first shard from any zone that has two.

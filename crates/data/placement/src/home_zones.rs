@@ -75,7 +75,7 @@ pub fn plan_home_zones(directory: &Directory) -> Vec<HomeZone> {
 struct ZonePlan<'a> {
     directory: &'a Directory,
     homes: BTreeMap<GroupId, &'a str>,
-    /// The numbers of tenants. Home zones without an available node are left out.
+    /// The numbers of tenants. Home zones that the cluster lacks are left out.
     by_zone: BTreeMap<&'a str, usize>,
     by_shard: BTreeMap<u32, usize>,
     by_shard_and_zone: BTreeMap<(u32, &'a str), usize>,

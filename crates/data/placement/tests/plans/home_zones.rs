@@ -112,6 +112,17 @@ fn zones_share_the_shards_and_get_added_ones() {
 }
 
 #[test]
+fn a_zone_keeps_its_shards_until_its_lost_node_is_removed() {
+    let mut directory = cluster(&["a", "b", "c"], 3);
+    add_tenants(&mut directory, ["a", "b", "c"]);
+    settle(&mut directory);
+    directory.nodes.get_mut(&NodeId(3)).unwrap().lost = true;
+    assert_eq!(plan_home_zones(&directory), directory.home_zones());
+    directory.nodes.get_mut(&NodeId(3)).unwrap().leaving = true;
+    assert_eq!(plan_home_zones(&directory).len(), 2);
+}
+
+#[test]
 fn a_tenant_that_an_administrator_has_placed_stays() {
     let mut directory = cluster(&["a", "b", "c"], 3);
     add_tenants(&mut directory, ["a", "b", "c"]);
