@@ -83,7 +83,8 @@ pub fn why_not_remove(directory: &Directory, id: u32) -> Option<String> {
 /// The nodes on which each shard should be, in the directory's order.
 ///
 /// While a node is lost, new replicas go only to connected nodes with measured space. A replica
-/// for which there is no such node stays where it is.
+/// for which there is no such node stays where it is. A lost node that the operator removes does
+/// not count: it will not return, and its removal must end even if the disks become fuller.
 pub(super) fn plan(
     directory: &Directory,
     view: &LeaderView<'_>,
@@ -94,7 +95,7 @@ pub(super) fn plan(
     let replicas = if is_shrinking_to_one { 1 } else { replicas.max(1) };
     let is_connected = |node: &NodeId| view.presences.is_connected(*node);
     let is_available = |node: &NodeId| directory.nodes.get(node).is_some_and(can_have_replicas);
-    let is_healing = directory.nodes.values().any(|node| node.lost);
+    let is_healing = directory.nodes.values().any(|node| node.lost && !node.leaving);
     let assigned = assigned_bytes(directory, view.space);
     let used = |node: NodeId| assigned.get(&node).copied().unwrap_or(0);
     let start = |(id, shard): (&GroupId, &ShardRecord)| {

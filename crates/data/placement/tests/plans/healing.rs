@@ -122,6 +122,19 @@ fn elasticsearch_planned_copies_count_towards_a_disk() {
     assert!(world.is_healed());
 }
 
+#[test]
+fn the_removal_of_a_lost_node_ends_on_a_disk_that_healing_would_spare() {
+    let mut world = World::new("---");
+    world.dead.insert(3);
+    world.run(20);
+    world.join('-', 9);
+    world.run(20);
+    assert_eq!((world.replicas_on(4), world.step(3)), (7, Some((Step::NoSpace, None))));
+    world.directory.nodes.get_mut(&NodeId(3)).unwrap().leaving = true;
+    world.run(10);
+    assert_eq!((world.replicas_on(3), world.replicas_on(4)), (0, 8));
+}
+
 /// Elasticsearch computed its delay from two readings of the time of day.
 #[test]
 fn elasticsearch_neither_the_clock_nor_a_new_leader_changes_the_delay() {

@@ -191,6 +191,8 @@ impl World {
                 let shard = self.shard(end.shard);
                 (shard.adding, shard.removing, shard.move_ms) = (0, 0, 0);
             }
+            // The record stays, because ids are derived from the number of nodes.
+            Action::ForgetNode(id) => assert_eq!(self.replicas_on(id), 0),
             other => panic!("unexpected: {other:?}"),
         }
     }
