@@ -239,14 +239,17 @@ async fn without_secret(
 }
 
 /// Replaces the only occurrence of a passage. Models write LF also where the text has CRLF. If the
-/// passage occurs only with CRLF, the new text gets these line ends, too.
+/// passage occurs only with CRLF, or all lines end with it, the new text gets these line ends, too.
 fn replace(text: &str, old: &str, new: &str) -> Result<String, ToolError> {
-    if !old.contains('\n') || text.contains(old) || !text.contains("\r\n") {
+    let crlf_count = text.matches("\r\n").count();
+    // A passage with CR shows that the agent chooses the line ends itself.
+    let needs_crlf = !old.contains('\r') && crlf_count == text.matches('\n').count();
+    if crlf_count == 0 || (!needs_crlf && text.contains(old)) {
         return replace_exactly(text, old, new);
     }
     let with_crlf = |lines: &str| lines.replace("\r\n", "\n").replace('\n', "\r\n");
     replace_exactly(text, &with_crlf(old), &with_crlf(new)).map_err(|error| match error {
-        ToolError::NoPassage => ToolError::NoPassageWithCrlf,
+        ToolError::NoPassage if old.contains('\n') => ToolError::NoPassageWithCrlf,
         other => other,
     })
 }
@@ -382,6 +385,10 @@ mod tests {
 
     #[test]
     fn line_feeds_match_crlf() {
+        assert_eq!(replace("a\r\nb\r\n", "b", "b\nc").unwrap(), "a\r\nb\r\nc\r\n");
+        assert_eq!(replace("a\r\nb\r\n", "\nb", "").unwrap(), "a\r\n");
+        assert_eq!(replace("a\r\nb", "a\r\n", "a\n").unwrap(), "a\nb");
+        assert!(matches!(replace("a\r\nb", "c", ""), Err(ToolError::NoPassage)));
         assert_eq!(replace("a\r\nb\r\nc", "a\nb", "x\ny\r\nz").unwrap(), "x\r\ny\r\nz\r\nc");
         assert_eq!(replace("a\r\nb a\nb", "a\nb", "x\ny").unwrap(), "a\r\nb x\ny");
         assert!(matches!(replace("a\r\nb a\r\nb", "a\nb", ""), Err(ToolError::SeveralPassages)));
