@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::coordinate::Coordinate;
+use crate::coordinate::{Coordinate, original_name};
 use crate::pattern::{FolderOverlap, KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
 use crate::schema::{Change, FolderMove, KeyRecord, RangeOp, Role, ScopeRule};
@@ -117,6 +117,12 @@ impl Scope {
         self.rules(phext).any(|rule| rule.selects(&coordinate))
     }
 
+    /// As [`Scope::contains`], but a conflict copy also counts if its original is in the scope.
+    pub fn contains_with_copies(&self, phext: &str, coordinate: &[u8]) -> bool {
+        self.contains(phext, coordinate)
+            || original_of(coordinate).is_some_and(|it| self.contains(phext, &it))
+    }
+
     /// As [`Pattern::work`], for [`Scope::contains`].
     pub fn work(&self, path_bytes: usize) -> u64 {
         let of_rule = |rule: &Rule| match &rule.old {
@@ -219,6 +225,15 @@ fn intersect(one: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
     let first = (&one.0).max(&other.0);
     let past = one.1.iter().chain(&other.1).min();
     past.is_none_or(|past| first < past).then(|| (first.clone(), past.cloned()))
+}
+
+/// The encoded coordinate of the note from which a conflict copy was made.
+fn original_of(coordinate: &[u8]) -> Option<Vec<u8>> {
+    let copy = Coordinate::from_key(coordinate).ok()?;
+    let path = copy.path()?;
+    let (folder, name) = path.split_at(path.rfind('/').map_or(0, |at| at + 1));
+    let original = Some(original_name(name)).filter(|it| it != name)?;
+    Some(Coordinate::of_path(&format!("{folder}{original}")).ok()?.to_key())
 }
 
 #[cfg(test)]

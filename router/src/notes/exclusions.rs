@@ -75,9 +75,9 @@ pub async fn check_transfer(
         (Scope::new(&rules)?, call.app.forward.permissions(caller.shard)?);
     let readable = permissions.as_ref().map_or(&Scope::ALL, |it| it.scope(op::Kind::Read));
     let is_exposed = |source: &[u8], target: &[u8]| {
-        excluded.contains(&range.phext, source)
+        excluded.contains_with_copies(&range.phext, source)
             && readable.contains(&range.phext, source)
-            && !excluded.contains(&range.to_phext, target)
+            && !excluded.contains_with_copies(&range.to_phext, target)
     };
     if let Some(listed) = &range.listed {
         for moved in listed.moves.iter().filter(|it| is_exposed(&it.source, &it.target)) {
@@ -87,6 +87,15 @@ pub async fn check_transfer(
     }
     let from = as_given(&range.from);
     let named = Coordinate::parse(from).ok().filter(|_| !from.ends_with('/'));
+    // The scans below do not find a conflict copy that only its original's rule excludes.
+    if let Some(source) = &named {
+        let key = source.to_key();
+        if !excluded.contains(&range.phext, &key)
+            && rename.target(source).is_some_and(|it| is_exposed(&key, &it.to_key()))
+        {
+            check_single(call, caller, &range.phext, key.into()).await?;
+        }
+    }
     for rule in rules {
         if !Scope::new([&rule])?.may_overlap(&range.phext, rename.pattern()) {
             continue;

@@ -70,6 +70,8 @@ async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
     assert_refused(&sync().await, &["diary/new.md: private has notes that are excluded"]);
     farm.run("tenant set will --embeddings-exclude diary/").await;
     stdout(&sync().await);
+    let rename = ["mv", "Journal (conflict 2026-01-31 1a2b3c).md", "Old.md"];
+    assert_refused(&cli(&farm.ranch, &farm.key, rename).await, &["1a2b3c).md is excluded"]);
     for name in ["a.md", "c.md"] {
         fs::rename(vault.join("diary").join(name), vault.join(name)).unwrap();
     }

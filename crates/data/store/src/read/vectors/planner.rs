@@ -5,8 +5,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ranch_proto::Coordinate;
-use ranch_proto::coordinate::original_name;
 use ranch_proto::schema::{ChangesReply, ListChanges, ScrollVectors};
 use ranch_proto::scope::Scope;
 use ranch_search::{Passage, passages};
@@ -153,8 +151,7 @@ impl<'a> Planner<'a> {
     fn text(&mut self, scroll: &[u8]) -> Result<Vec<u8>, StateError> {
         let (phext, coordinate) = keys::split_scroll_part(scroll)
             .map_err(|source| StateError::Key { what: "scroll", source })?;
-        let is_excluded = |key: &[u8]| self.excluded.contains(phext, key);
-        if is_excluded(coordinate) || original_of(coordinate).is_some_and(|it| is_excluded(&it)) {
+        if self.excluded.contains_with_copies(phext, coordinate) {
             return Ok(Vec::new());
         }
         let text = embedded_text(self.rows, scroll)?;
@@ -283,13 +280,4 @@ fn step_of(scroll: &[u8]) -> ScrollStep {
 /// The hash of the passage that a model has embedded or rejected under this id.
 fn passage_of(id: &PassageId, model: u64) -> Option<u128> {
     hash_of(id, model).or_else(|| hash_of(id, !model))
-}
-
-/// The encoded coordinate of the note from which a conflict copy was made.
-fn original_of(coordinate: &[u8]) -> Option<Vec<u8>> {
-    let copy = Coordinate::from_key(coordinate).ok()?;
-    let path = copy.path()?;
-    let (folder, name) = path.split_at(path.rfind('/').map_or(0, |at| at + 1));
-    let original = Some(original_name(name)).filter(|it| it != name)?;
-    Some(Coordinate::of_path(&format!("{folder}{original}")).ok()?.to_key())
 }
