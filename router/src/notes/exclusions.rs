@@ -24,6 +24,8 @@ use crate::notes::source::Source;
 const CHECKED_MAX: u32 = 1_000;
 /// Bytes at the start of a text that are searched for `ranch_embed`.
 const START_BYTES: usize = 16 << 10;
+/// The paths of a sync's conflict copies.
+const CONFLICT_COPIES: &str = "**/* (conflict *";
 
 /// Validates the rules in a field of a request, and omits repeated ones.
 pub fn parse(field: &'static str, rules: &[ScopeRule]) -> Result<Vec<schema::ScopeRule>, ApiError> {
@@ -87,16 +89,10 @@ pub async fn check_transfer(
     }
     let from = as_given(&range.from);
     let named = Coordinate::parse(from).ok().filter(|_| !from.ends_with('/'));
-    // The scans below do not find a conflict copy that only its original's rule excludes.
-    if let Some(source) = &named {
-        let key = source.to_key();
-        if !excluded.contains(&range.phext, &key)
-            && rename.target(source).is_some_and(|it| is_exposed(&key, &it.to_key()))
-        {
-            check_single(call, caller, &range.phext, key.into()).await?;
-        }
-    }
-    for rule in rules {
+    // A conflict copy may be excluded only by its original's rule, which does not select it.
+    let pattern = Pattern::parse(CONFLICT_COPIES)?.to_wire();
+    let copies = schema::ScopeRule { pattern, ..<_>::default() };
+    for rule in rules.into_iter().chain([copies]) {
         if !Scope::new([&rule])?.may_overlap(&range.phext, rename.pattern()) {
             continue;
         }

@@ -35,6 +35,9 @@ async fn excluded_folders_stay_excluded() {
     farm.run("tenant set will --embeddings-exclude villa/").await;
     farm.run("mv home/ villa/").await;
     farm.run("mv a/ b/").await;
+    farm.run("tenant set will --embeddings-exclude c/gone.md").await;
+    farm.write(key, &[("c/gone (conflict 2026-01-31 1a2b3c).md", DIARY)]).await;
+    assert_refused(&cli(&farm.ranch, key, ["mv", "c/", "d/"]).await, &["1a2b3c).md is excluded"]);
     farm.run("cp marked copy").await;
     farm.settled("pony").await;
     assert_eq!(farm.model.take("passage: "), [MACHINES, HORSES]);
