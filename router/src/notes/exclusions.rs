@@ -12,6 +12,7 @@ use ranch_proto::schema::{
     self, GetScroll, RangeOp, ReadRequest, ScanScrolls, op, read_reply, read_request,
 };
 use ranch_proto::scope::{RULES_MAX, Scope};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern};
 use ranch_search::has_embed_property;
 
@@ -56,6 +57,15 @@ pub fn check_count(rules: usize) -> Result<(), ApiError> {
     }
     let reason = format!("a tenant can have {RULES_MAX} rules that exclude scrolls, not {rules}");
     Err(ApiError::BadSearch { field: "embeddings_exclude", reason })
+}
+
+/// Whether an undo may move scrolls back with others' later edits. With exclusions it may not,
+/// because that could take text out of an excluded place.
+pub fn may_return_edited(call: &Call<'_>, caller: &Caller) -> bool {
+    let directory = call.app.directory().read();
+    let tenant = directory.tenants.get(&caller.tenant);
+    directory.allows(Feature::ReturnedEdits)
+        && tenant.is_some_and(|it| it.embeddings_exclude.is_empty())
 }
 
 /// Refuses a move or copy that takes an excluded scroll to a place that is not excluded.

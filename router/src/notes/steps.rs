@@ -268,7 +268,7 @@ impl Operation {
             self.op.authors = authors::key_ids(call, caller, &author)?;
             self.op.follows_moves = true;
             self.op.undoes_completely = true;
-            self.op.returns_edited = call.app.directory().read().allows(Feature::ReturnedEdits);
+            self.op.returns_edited = exclusions::may_return_edited(call, caller);
         }
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;

@@ -87,6 +87,21 @@ async fn a_sync_holds_back_the_rename_of_an_excluded_folder() {
 }
 
 #[tokio::test]
+async fn an_undo_takes_no_text_out_of_an_excluded_folder() {
+    let farm = Farm::start(1).await;
+    farm.run("tenant set will --embeddings-exclude private/").await;
+    farm.write(&farm.key, &[("a.md", HORSES)]).await;
+    let agent = farm.run("key add agent").await;
+    stdout(&cli(&farm.ranch, agent.trim(), ["mv", "a.md", "private/"]).await);
+    farm.write(&farm.key, &[("private/a.md", DIARY)]).await;
+    let undo = cli(&farm.ranch, &farm.key, "revert --by agent --all --at 1".split(' ')).await;
+    assert_eq!(undo.status.code(), Some(3), "{undo:?}");
+    assert_eq!(farm.run("read private/a.md").await, DIARY);
+    farm.settled("pony").await;
+    assert!(!farm.model.take("passage: ").iter().any(|it| it.contains(DIARY)));
+}
+
+#[tokio::test]
 async fn a_restored_tenant_keeps_its_exclusions() {
     let (farm, other) = tokio::join!(Farm::start(1), Farm::start(1));
     other.run("tenant purge will --yes").await;

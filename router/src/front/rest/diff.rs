@@ -6,7 +6,6 @@ use http::StatusCode;
 use ranch_api::ranges::{ComparedVersion, Differences, ScrollDifference};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{Difference, ListDifferences, VersionInfo, read_reply, read_request};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Pattern, ScrollType};
 
 use crate::describe::{Description, NUMBER, Parameter, Reply, STRING, argument, json, query};
@@ -14,6 +13,7 @@ use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::http::response::{self, Response};
 use crate::notes::authors::{self, BY};
+use crate::notes::exclusions;
 use crate::notes::past::{self, MOMENT, effect, phext_or_all, printed};
 use crate::notes::source::Source;
 
@@ -56,7 +56,7 @@ pub async fn respond(
         limit: 0,
         authors,
         undoes_completely: true,
-        returns_edited: call.app.directory().read().allows(Feature::ReturnedEdits),
+        returns_edited: exclusions::may_return_edited(call, caller),
     };
     let mut found = differences(&source, list, limit as usize).await?;
     let is_cut = found.len() as u64 > limit;
