@@ -22,7 +22,7 @@ use crate::http::response::{self, Response};
 /// Time after which no router accepts the writes of a tenant that was disabled (R16).
 const DISABLING: Duration = Duration::from_secs(1);
 /// The setting with the archives that were taken before tenants' records could hold a revision. It
-/// is a JSON object with the revision for each tenant generation.
+/// is a JSON object with the revision for each [`early_key`].
 const EARLY_ARCHIVES: &str = "early-archives";
 /// Maximum attempts to record an archive while others change that setting.
 const ATTEMPTS_MAX: usize = 20;
@@ -54,7 +54,7 @@ async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
     let tenant = call.app.directory().read().tenants.get(id).cloned();
     let Some(tenant) = tenant.filter(|it| !it.purging) else { return Ok(()) };
     let (early, _) = early_archives(&call.app.directory().read());
-    let archived = tenant.archived_revision.or_else(|| early.get(&tenant.generation).copied());
+    let archived = tenant.archived_revision.or_else(|| early.get(&early_key(&tenant)).copied());
     let Some(archived) = archived else { return Ok(()) };
     // The idempotency key belongs to the purge itself.
     change::set_enabled(&Call { retry_key: None, ..*call }, id, false).await?;
@@ -110,7 +110,7 @@ fn recording(directory: &Directory, tenant: &TenantRecord, revision: u64) -> Act
         });
     }
     let (mut early, setting_revision) = early_archives(directory);
-    early.insert(tenant.generation, revision);
+    early.insert(early_key(tenant), revision);
     Action::SetSecret(SetSecret {
         name: EARLY_ARCHIVES.to_owned(),
         value: serde_json::to_vec(&early).unwrap_or_default().into(),
@@ -119,7 +119,16 @@ fn recording(directory: &Directory, tenant: &TenantRecord, revision: u64) -> Act
 }
 
 /// The value of [`EARLY_ARCHIVES`], and that setting's revision.
-fn early_archives(directory: &Directory) -> (BTreeMap<u64, u64>, u64) {
+fn early_archives(directory: &Directory) -> (BTreeMap<String, u64>, u64) {
     let stored = directory.secrets.get(EARLY_ARCHIVES).cloned().unwrap_or_default();
     (serde_json::from_slice(&stored.value).unwrap_or_default(), stored.revision)
+}
+
+/// Identifies a tenant. All tenants from 0.1.0 have generation 0, so only those need their id,
+/// which would otherwise outlive a purge.
+fn early_key(tenant: &TenantRecord) -> String {
+    match tenant.generation {
+        0 => format!("0/{}", tenant.id),
+        generation => generation.to_string(),
+    }
 }
