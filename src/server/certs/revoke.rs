@@ -123,7 +123,7 @@ fn find_machine<'a>(machines: &'a Members, name: &str) -> Result<Option<&'a Memb
 fn known_machines(admin: &AdminArgs) -> Members {
     let Ok((http, local)) = admin.http() else { return Members::default() };
     let tls = &local.config.tls;
-    let applies = tls.dir.is_none() && http.base() == local.configured_url();
+    let applies = tls.dir.is_none() && http.base() == local.router_url();
     tls.identity_dir.as_deref().filter(|_| applies).map_or_default(Members::read)
 }
 

@@ -134,7 +134,7 @@ async fn remove(args: RemoveArgs) -> Result<(), CliError> {
     let RemoveArgs { wait, guarded: GuardedArgs { force, named } } = args;
     let (http, local) = named.admin.http()?;
     let own = local.config.own_node().filter(|own| {
-        http.base() == local.configured_url() && local.config.node(&named.name) == Some(own)
+        http.base() == local.router_url() && local.config.node(&named.name) == Some(own)
     });
     // A machine that removes itself loses its router and admin key before it can read the result.
     let has_left = async {
