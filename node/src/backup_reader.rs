@@ -44,11 +44,9 @@ const BATCH_TIME: Duration = Duration::from_millis(200);
 const BATCHED_CHUNK_BYTES_MAX: usize = 32 << 10;
 
 /// The open exports of a node.
-#[derive(derive_new::new)]
 pub(crate) struct BackupReader {
     groups: Arc<Groups>,
     store: Arc<StateStore>,
-    #[new(default)]
     exports: Mutex<HashMap<u64, Arc<OpenExport>>>,
 }
 
@@ -106,6 +104,10 @@ impl Cursor {
 }
 
 impl BackupReader {
+    pub(crate) fn new(groups: Arc<Groups>, store: Arc<StateStore>) -> Self {
+        Self { groups, store, exports: Mutex::default() }
+    }
+
     /// Opens or closes an export, or reads from it.
     pub(crate) async fn handle(
         &self,

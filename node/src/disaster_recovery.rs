@@ -41,7 +41,6 @@ use crate::storage::Storage;
 use crate::storage::replica_manifest::ReplicaManifest;
 
 /// The handle for a recovery's steps. Other modules can only pass it to these.
-#[derive(derive_new::new)]
 pub(crate) struct Recovery {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -49,4 +48,17 @@ pub(crate) struct Recovery {
     manifest: Arc<ReplicaManifest>,
     fence: Arc<Fence>,
     witness: Arc<Witness>,
+}
+
+impl Recovery {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        storage: Arc<Storage>,
+        manifest: Arc<ReplicaManifest>,
+        fence: Arc<Fence>,
+        witness: Arc<Witness>,
+    ) -> Self {
+        Self { cluster, groups, storage, manifest, fence, witness }
+    }
 }

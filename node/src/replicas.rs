@@ -47,7 +47,6 @@ pub(crate) struct ReplicaOptions {
 }
 
 /// The handle that changes which replicas run on this node.
-#[derive(derive_new::new)]
 pub(crate) struct Replicas {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -56,11 +55,21 @@ pub(crate) struct Replicas {
     options: ReplicaOptions,
     faults: mpsc::Sender<NodeError>,
     /// Replicas that were stopped on purpose.
-    #[new(default)]
     closed: Arc<Mutex<HashSet<(GroupId, ReplicaId)>>>,
 }
 
 impl Replicas {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        storage: Arc<Storage>,
+        manifest: Arc<ReplicaManifest>,
+        options: ReplicaOptions,
+        faults: mpsc::Sender<NodeError>,
+    ) -> Self {
+        Self { cluster, groups, storage, manifest, options, faults, closed: Arc::default() }
+    }
+
     /// The durable list of the shard replicas on this node.
     pub(crate) fn manifest(&self) -> &ReplicaManifest {
         &self.manifest

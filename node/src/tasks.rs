@@ -88,15 +88,17 @@ impl TaskRecords {
 }
 
 /// Runs tasks until it is dropped.
-#[derive(derive_new::new)]
 pub(crate) struct Supervisor {
-    #[new(default)]
     tasks: JoinSet<()>,
     records: Arc<TaskRecords>,
     faults: mpsc::Sender<NodeError>,
 }
 
 impl Supervisor {
+    pub(crate) fn new(records: Arc<TaskRecords>, faults: mpsc::Sender<NodeError>) -> Self {
+        Self { tasks: JoinSet::new(), records, faults }
+    }
+
     /// Runs `task` at an interval, unless it has its own [`Task::wait`].
     pub(crate) fn spawn(&mut self, name: &'static str, interval: Duration, mut task: impl Task) {
         let (records, faults) = (Arc::clone(&self.records), self.faults.clone());

@@ -27,7 +27,6 @@ const WARN_AT: f64 = 0.9;
 const REARM_AT: f64 = 0.85;
 
 /// The handle that writes this node's call counts.
-#[derive(derive_new::new)]
 pub(crate) struct CallFlusher {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -36,6 +35,15 @@ pub(crate) struct CallFlusher {
 }
 
 impl CallFlusher {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        shortages: Arc<Shortages>,
+        calls: Arc<CallCounters>,
+    ) -> Self {
+        Self { cluster, groups, shortages, calls }
+    }
+
     /// Writes the calls on all shards.
     pub(crate) async fn flush(&self) {
         let shards = self.calls.all();

@@ -8,13 +8,16 @@ use ranch_store::MetaFeed;
 use super::fence::Fence;
 
 /// The handle for asking whether a recovery is in progress. It cannot start or advance one.
-#[derive(derive_new::new)]
 pub(crate) struct RecoveryGate {
     fence: Arc<Fence>,
     feed: Arc<MetaFeed>,
 }
 
 impl RecoveryGate {
+    pub(crate) fn new(fence: Arc<Fence>, feed: Arc<MetaFeed>) -> Self {
+        Self { fence, feed }
+    }
+
     /// Whether the directory may lack changes that shards have seen, or the reverse.
     pub(crate) fn is_recovering(&self) -> bool {
         // Check the fence first: it stays pending until the directory has the reconciliation, so

@@ -37,11 +37,9 @@ const COPIED_BYTES_MAX: u64 = 4 << 10;
 const REPORTED_MAX: usize = 5;
 
 /// The handle for asking whether a tenant may take more of its shard's disks.
-#[derive(derive_new::new)]
 pub(crate) struct DiskShares {
     admission: Arc<DiskAdmission>,
     cluster: Arc<Cluster>,
-    #[new(default)]
     ledger: Mutex<Ledger>,
 }
 
@@ -91,6 +89,10 @@ impl NearLimit {
 }
 
 impl DiskShares {
+    pub(crate) fn new(admission: Arc<DiskAdmission>, cluster: Arc<Cluster>) -> Self {
+        Self { admission, cluster, ledger: Mutex::default() }
+    }
+
     /// Checks that a shard's disks have room for a command, beside the margin of its tenant.
     pub(crate) fn admit(
         &self,

@@ -51,7 +51,6 @@ struct Round {
 }
 
 /// The handle that sends this node's gossip, and files that of its peers in [`PeerReports`].
-#[derive(derive_new::new)]
 pub(crate) struct Gossiper {
     /// This node's entry in `ranch.toml`.
     config: NodeConfig,
@@ -64,6 +63,18 @@ pub(crate) struct Gossiper {
 }
 
 impl Gossiper {
+    pub(crate) fn new(
+        config: NodeConfig,
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        storage: Arc<Storage>,
+        snapshots: Arc<SnapshotSender>,
+        shortages: Arc<Shortages>,
+        reports: Arc<PeerReports>,
+    ) -> Self {
+        Self { config, cluster, groups, storage, snapshots, shortages, reports }
+    }
+
     /// Merges the gossip of another node, and replies with that of this node.
     pub(crate) fn receive(&self, received: &Gossip, expires: Option<Instant>) -> Gossip {
         let known_log_end = self.merge(received, expires);
@@ -190,13 +201,16 @@ pub(crate) fn start_links(links: &Links) {
 }
 
 /// Exchanges gossip with all peers. Stops this node if it has lost a part of its log.
-#[derive(derive_new::new)]
 pub(crate) struct Exchange {
     gossiper: Arc<Gossiper>,
-    #[new(default)]
     rounds: u32,
-    #[new(default)]
     schedules: BTreeMap<NodeId, Schedule>,
+}
+
+impl Exchange {
+    pub(crate) fn new(gossiper: Arc<Gossiper>) -> Self {
+        Self { gossiper, rounds: 0, schedules: BTreeMap::new() }
+    }
 }
 
 impl Task for Exchange {

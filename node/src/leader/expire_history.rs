@@ -56,17 +56,32 @@ impl Retentions {
 }
 
 /// Checks the shards that this node leads.
-#[derive(derive_new::new)]
 pub(crate) struct ExpireHistory {
     feed: Arc<MetaFeed>,
     groups: Arc<Groups>,
     shortages: Arc<Shortages>,
     wall_clocks: Arc<WallClocks>,
     /// When each shard last had no expired versions.
-    #[new(default)]
     checked: HashMap<GroupId, LeaderTime>,
-    #[new(default)]
     retentions: Retentions,
+}
+
+impl ExpireHistory {
+    pub(crate) fn new(
+        feed: Arc<MetaFeed>,
+        groups: Arc<Groups>,
+        shortages: Arc<Shortages>,
+        wall_clocks: Arc<WallClocks>,
+    ) -> Self {
+        Self {
+            feed,
+            groups,
+            shortages,
+            wall_clocks,
+            checked: HashMap::new(),
+            retentions: Retentions::default(),
+        }
+    }
 }
 
 impl Task for ExpireHistory {

@@ -17,13 +17,11 @@ use crate::membership::version_hold::VersionHold;
 const STABLE_MIN: Duration = Duration::from_secs(5);
 
 /// Remembers the connected processes, and since when they have been the same.
-#[derive(derive_new::new)]
 pub(crate) struct VersionRaiser {
     routers: Arc<Routers>,
     version_hold: Arc<VersionHold>,
     /// Only an operator raises the cluster version.
     is_held: bool,
-    #[new(default)]
     stable: Option<(Vec<(NodeId, u64)>, Instant)>,
 }
 
@@ -35,6 +33,14 @@ pub(crate) fn notice_rollback(cluster: &Cluster, version_hold: &VersionHold) {
 }
 
 impl VersionRaiser {
+    pub(crate) const fn new(
+        routers: Arc<Routers>,
+        version_hold: Arc<VersionHold>,
+        is_held: bool,
+    ) -> Self {
+        Self { routers, version_hold, is_held, stable: None }
+    }
+
     /// Returns the command that raises the version once that is due.
     pub(super) fn next_command(&mut self, cluster: &Cluster, is_leader: bool) -> Option<Action> {
         let newest = upgrade::newest_recorded(cluster);

@@ -28,15 +28,18 @@ pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
 const REPORTED_MAX: usize = 100;
 
 /// Has a subtask for each operation.
-#[derive(derive_new::new)]
 pub(crate) struct RunOperations {
     groups: Arc<Groups>,
     feed: Arc<MetaFeed>,
     client: NodeClient,
-    #[new(default)]
     subtasks: JoinSet<Outcome>,
-    #[new(default)]
     running: HashMap<(GroupId, String, OperationId), AbortHandle>,
+}
+
+impl RunOperations {
+    pub(crate) fn new(groups: Arc<Groups>, feed: Arc<MetaFeed>, client: NodeClient) -> Self {
+        Self { groups, feed, client, subtasks: JoinSet::new(), running: HashMap::new() }
+    }
 }
 
 impl Task for RunOperations {

@@ -54,7 +54,6 @@ pub(crate) fn lost_error(id: NodeId, dir: &Path) -> NodeError {
 }
 
 /// The handle that decides when a removed or lost node stops.
-#[derive(derive_new::new)]
 pub(crate) struct RemovalWatch {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -64,6 +63,16 @@ pub(crate) struct RemovalWatch {
 }
 
 impl RemovalWatch {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        manifest: Arc<ReplicaManifest>,
+        recovery: Arc<Recovery>,
+        data_dir: PathBuf,
+    ) -> Self {
+        Self { cluster, groups, manifest, recovery, data_dir }
+    }
+
     /// Asks all peers whether a recovery has declared this node lost. Call this before the replicas
     /// start: together with other lost nodes, they could form a majority and serve old data.
     pub(crate) async fn check_not_lost(&self) -> Result<(), NodeError> {

@@ -23,14 +23,23 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(15);
 const SMOOTHING: u64 = 16;
 
 /// Measures and balances while this node leads the meta group.
-#[derive(derive_new::new)]
 pub(crate) struct BalanceLoad {
     groups: Arc<Groups>,
     proposer: Arc<MetaProposer>,
     shards: Arc<LocalShards>,
     shard_target_bytes: u64,
-    #[new(default)]
     state: Balancer,
+}
+
+impl BalanceLoad {
+    pub(crate) fn new(
+        groups: Arc<Groups>,
+        proposer: Arc<MetaProposer>,
+        shards: Arc<LocalShards>,
+        shard_target_bytes: u64,
+    ) -> Self {
+        Self { groups, proposer, shards, shard_target_bytes, state: Balancer::default() }
+    }
 }
 
 impl Task for BalanceLoad {

@@ -15,7 +15,6 @@ use crate::disaster_recovery::gate::RecoveryGate;
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handle for changing the cluster metadata.
-#[derive(derive_new::new)]
 pub(crate) struct MetaProposer {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -23,6 +22,10 @@ pub(crate) struct MetaProposer {
 }
 
 impl MetaProposer {
+    pub(crate) fn new(cluster: Arc<Cluster>, groups: Arc<Groups>, gate: Arc<RecoveryGate>) -> Self {
+        Self { cluster, groups, gate }
+    }
+
     /// Proposes a command through the leader of the meta group.
     ///
     /// # Errors

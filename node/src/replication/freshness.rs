@@ -26,7 +26,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The handle for checking that this node's cluster metadata is up to date, or waiting for that.
-#[derive(derive_new::new)]
 pub(crate) struct MetaFreshness {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -35,6 +34,15 @@ pub(crate) struct MetaFreshness {
 }
 
 impl MetaFreshness {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        admission: Arc<DiskAdmission>,
+        client: NodeClient,
+    ) -> Self {
+        Self { cluster, groups, admission, client }
+    }
+
     /// Raises the freshness of the directory, and returns when it is current.
     pub(crate) async fn confirm(&self, own_replica: ReplicaId, mut peers: AskPeers) {
         let feed = &self.cluster.feed;

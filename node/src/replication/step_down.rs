@@ -33,14 +33,23 @@ const RETRY_MAX: Duration = Duration::from_secs(4);
 /// For each candidate, the ids of the nodes to which it has fast links.
 type Offers = BTreeMap<NodeId, Vec<u32>>;
 
-#[derive(derive_new::new)]
 pub(crate) struct StepDown {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
     leaderships: Arc<Leaderships>,
     link_health: Arc<LinkHealth>,
-    #[new(value = "RETRY_MIN")]
     retry: Duration,
+}
+
+impl StepDown {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        leaderships: Arc<Leaderships>,
+        link_health: Arc<LinkHealth>,
+    ) -> Self {
+        Self { cluster, groups, leaderships, link_health, retry: RETRY_MIN }
+    }
 }
 
 impl Task for StepDown {

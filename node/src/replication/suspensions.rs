@@ -35,16 +35,19 @@ pub(crate) const LOG_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) const PEER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Previews the entries that stay unapplied, and lifts the suspensions of decided entries.
-#[derive(derive_new::new)]
 pub(crate) struct PreviewLog {
     storage: Arc<Storage>,
     feed: Arc<MetaFeed>,
     /// The last entry of the log at the previous run.
-    #[new(default)]
     last: Option<LogId>,
     /// The applied and the last entry at the latest preview.
-    #[new(default)]
     previewed: (Option<LogId>, Option<LogId>),
+}
+
+impl PreviewLog {
+    pub(crate) const fn new(storage: Arc<Storage>, feed: Arc<MetaFeed>) -> Self {
+        Self { storage, feed, last: None, previewed: (None, None) }
+    }
 }
 
 impl Task for PreviewLog {
@@ -97,18 +100,25 @@ pub(crate) fn last_entry(storage: &Storage) -> Option<LogId> {
 
 /// Asks the other nodes for the ends of credentials that no leader can send to this node. Without
 /// a majority of the meta group, they can still be the majority of a shard.
-#[derive(derive_new::new)]
 pub(crate) struct AskPeers {
     cluster: Arc<Cluster>,
     storage: Arc<Storage>,
     freshness: Arc<MetaFreshness>,
     lagging_nodes: Arc<LaggingNodes>,
     /// The epoch of this node's directory, and of the latest one that was compared with it.
-    #[new(default)]
     compared: (u64, u64),
 }
 
 impl AskPeers {
+    pub(crate) const fn new(
+        cluster: Arc<Cluster>,
+        storage: Arc<Storage>,
+        freshness: Arc<MetaFreshness>,
+        lagging_nodes: Arc<LaggingNodes>,
+    ) -> Self {
+        Self { cluster, storage, freshness, lagging_nodes, compared: (0, 0) }
+    }
+
     /// Ignores nodes that do not reply. The next call asks them again. Only one caller at a time
     /// `may_wait` for a long reply, because it sets and clears the directory's `outdated`.
     pub(crate) async fn ask(&mut self, only: Option<NodeId>, may_wait: bool) {

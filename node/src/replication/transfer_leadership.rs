@@ -29,7 +29,6 @@ pub(crate) enum Successors {
 }
 
 /// The handle for giving this node's leaderships away.
-#[derive(derive_new::new)]
 pub(crate) struct Leaderships {
     cluster: Arc<Cluster>,
     groups: Arc<Groups>,
@@ -37,6 +36,14 @@ pub(crate) struct Leaderships {
 }
 
 impl Leaderships {
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        groups: Arc<Groups>,
+        link_health: Arc<LinkHealth>,
+    ) -> Self {
+        Self { cluster, groups, link_health }
+    }
+
     /// Handles a request to transfer the leadership of a group, to a given node or to any.
     pub(crate) async fn handle(
         &self,

@@ -46,19 +46,15 @@ const FAILURES_MAX: u32 = 4;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Compares the replicas of the groups that this node leads.
-#[derive(derive_new::new)]
 pub(crate) struct Rounds {
     verifier: Arc<Verifier>,
     groups: Arc<Groups>,
     disk: Arc<Disk>,
     client: NodeClient,
-    #[new(default)]
     schedules: BTreeMap<GroupId, Schedule>,
     /// The contents of the checkpoint file.
-    #[new(default)]
     saved: String,
     /// Whether a comparison has more slices.
-    #[new(default)]
     is_busy: bool,
 }
 
@@ -74,6 +70,23 @@ struct Schedule {
 }
 
 impl Rounds {
+    pub(crate) fn new(
+        verifier: Arc<Verifier>,
+        groups: Arc<Groups>,
+        disk: Arc<Disk>,
+        client: NodeClient,
+    ) -> Self {
+        Self {
+            verifier,
+            groups,
+            disk,
+            client,
+            schedules: BTreeMap::new(),
+            saved: String::new(),
+            is_busy: false,
+        }
+    }
+
     async fn save_checkpoints(&mut self) -> Outcome {
         let verifier = Arc::clone(&self.verifier);
         // Otherwise, the replicas that are not open yet would lose their checkpoints.
