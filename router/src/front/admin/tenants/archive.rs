@@ -98,7 +98,7 @@ impl Archive {
     async fn send_phexts(&mut self, phexts: Vec<PhextInfo>) -> Result<(), ForwardError> {
         for PhextInfo { name: phext, .. } in phexts {
             let mut large_files = Vec::new();
-            let text = self.gather(&phext, &mut large_files).await?;
+            let text = Box::pin(self.gather(&phext, &mut large_files)).await?;
             if text.len() > 0 {
                 self.send_file(&format!("{phext}.phext"), text).await?;
             }
