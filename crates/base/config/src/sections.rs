@@ -53,8 +53,8 @@ section! {
         /// Maximum of this election timeout, in milliseconds. Each follower chooses a random time
         /// in between.
         election_max_ms: u64 = 600,
-        /// Whether to keep the current cluster version when all nodes could write newer formats,
-        /// until `ranch upgrade --finish`. Until then, nodes can return to the previous release.
+        /// Whether an upgrade keeps the cluster version until `ranch upgrade --finish`, instead of
+        /// for a day. Until it rises, nodes can return to the previous release.
         hold_version: bool = false,
     }
 }
@@ -292,7 +292,8 @@ pub struct NodeConfig {
     pub bind: Option<String>,
     /// Data directory, relative to the working directory of the process.
     pub data_dir: PathBuf,
-    /// Failure zone. The replicas of a shard are placed in different zones if possible.
+    /// Failure zone. The replicas of a shard are placed in different zones if possible. If nodes
+    /// share a host other than loopback, the default is the host in `addr`.
     #[serde(default)]
     pub zone: String,
     /// Address of a router embedded in this node, `host:port`.
