@@ -30,8 +30,9 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     }
     let changes_healing = changes.replace_dead_after_s.or(changes.pause_healing_s).is_some();
     if changes_healing && !call.app.directory().read().allows(Feature::Healing) {
-        let reason = "changing or pausing healing needs cluster version 10; finish the upgrade, or \
-                      set [placement] replace_dead_after_s on every node";
+        let reason = "changing or pausing healing needs cluster version 10. Until then, run \
+                      `ranch node drain NAME` to keep a node from being replaced, or set \
+                      [placement] replace_dead_after_s on every node";
         return Err(ApiError::NotNow { reason: reason.to_owned() });
     }
     let survey = call.app.survey().await;
