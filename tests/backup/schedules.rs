@@ -245,6 +245,19 @@ async fn all_spellings_of_a_directory_are_one_repository() {
 }
 
 #[tokio::test]
+async fn the_timer_does_nothing_on_a_machine_without_a_router() {
+    let (mut ranch, _) = small_ranch("will").await;
+    out(&ranch, &["backup", path(&backups(&ranch)), "--every", "1h"]).await;
+    let mut due = Command::from(binary());
+    due.args(["backup", "--due", "--json", "--config"]).arg(ranch.config());
+    due.env_remove("RANCH_URL").env("RANCH_ADMIN_KEY", ADMIN_KEY).kill_on_drop(true);
+    assert_contains(&stdout(&due.output().await.unwrap()), &["repository"]);
+    ranch.router().kill().unwrap();
+    let output = due.output().await.unwrap();
+    assert_eq!((stdout(&output).trim(), text(&output.stderr).as_str()), ("[]", ""));
+}
+
+#[tokio::test]
 async fn a_refused_schedule_leaves_no_secret() {
     let (ranch, _) = small_ranch("will").await;
     let dir = backups(&ranch);

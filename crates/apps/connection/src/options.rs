@@ -10,7 +10,7 @@ use ranch_proto::api_key::Secret;
 use ranch_terminal::{duration, notice};
 
 use crate::ConnectionError;
-use crate::access::{Access, Request, Role};
+use crate::access::{Access, Request, Role, is_listening};
 use crate::contexts::Context;
 use crate::local::{LocalConfig, is_url_of_this_machine};
 use crate::pinned::Pinned;
@@ -245,6 +245,14 @@ impl AdminArgs {
         let (key, local) = (self.key.admin_key.as_ref(), LocalConfig::find(&self.local)?);
         let request = Request { args: &self.url, key, role: Role::Admin, local: &self.local };
         Ok((request.resolve()?, local))
+    }
+
+    /// Whether the arguments name only this machine's files, and no router is running here.
+    pub fn lacks_local_router(&self) -> Result<bool, ConnectionError> {
+        if !self.local.is_given() || self.url.is_given() || self.url.context.is_some() {
+            return Ok(false);
+        }
+        Ok(!is_listening(self.url.or_local(&LocalConfig::find(&self.local)?).url()))
     }
 
     /// The routers' addresses and CA, wherever they are configured.

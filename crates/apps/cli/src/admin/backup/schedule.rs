@@ -84,6 +84,10 @@ pub async fn forget(args: &BackupArgs, name: &str) -> Result<(), CliError> {
 
 /// Prints nothing if no backup is due, because a timer runs it every minute.
 pub async fn run_due(args: &BackupArgs) -> Result<(), CliError> {
+    // Every node has the timer. If no machine takes a backup, the status reports that.
+    if args.admin.lacks_local_router()? {
+        return if output::is_json() { output::json(&json!([])) } else { Ok(()) };
+    }
     platform::lower_priority();
     let results = RefCell::new(Vec::new());
     let ended = |repository: &str, run: Result<RunResult, BackupError>| {
