@@ -260,7 +260,7 @@ groups:
         labels: { severity: ticket, code: backup_overdue }
         annotations:
           summary: "No recent backup would outlast the nodes' disks; `ranch status` has the reason"
-          remedy: "add a schedule: `ranch backup DIR --every 1h`"
+          remedy: "schedule backups to a disk that no node uses, or to object storage: `ranch backup DIR --every 1h`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=7"
 
       - alert: RanchBackupFailed

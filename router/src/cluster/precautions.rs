@@ -48,10 +48,7 @@ fn check_backups(known: &BackupRecord, now_ms: u64, cluster: &mut Cluster) {
         && !is_overdue
         && !known.repositories.iter().any(protects)
     {
-        let message = format!(
-            "{name} is on a node's own disk, and no recent backup is elsewhere; use another disk \
-             or object storage"
-        );
+        let message = format!("{name} is on a node's own disk, and no recent backup is elsewhere");
         cluster.report(Check::BACKUP_OVERDUE, message);
     }
 }

@@ -249,7 +249,11 @@ checks! {
         "backup_missing",
         "take a backup now: `ranch backup DIR`, or `ranch backup s3://BUCKET/PREFIX`",
     );
-    BACKUP_OVERDUE = warning("backup_overdue", "add a schedule: `ranch backup DIR --every 1h`");
+    BACKUP_OVERDUE = warning(
+        "backup_overdue",
+        "schedule backups to a disk that no node uses, or to object storage: `ranch backup DIR \
+         --every 1h`",
+    );
     BACKUP_UNENCRYPTED = warning(
         "backup_unencrypted",
         "create a key with `ranch backup --new-key FILE`, and keep a copy elsewhere. Move your \
