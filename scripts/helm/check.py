@@ -76,12 +76,12 @@ def check_rollback_of_backups(release: Release, values: str) -> None:
 
 
 def check_role(release: Release) -> None:
-    """Install a backup job that uses a role, and read it back."""
+    """Install a backup job that uses a role, and read it back. YAML takes `yes` for a boolean."""
     values = "image=ranch:1,secret=ranch,backup.schedule=@daily,backup.s3=s3://bucket/ranch"
     values += ",backup.serviceAccount=backups,backup.s3Secret=s3"
     values += ",backup.webIdentity.roleArn=role,backup.env.AWS_REGION=eu-west-1"
-    release.api.helm("install", "with-role", CHART, "--set", values)
-    job = release.api.get("apis/batch/v1", "cronjobs/with-role-backup")["spec"]["jobTemplate"]
+    release.api.helm("install", "yes", CHART, "--set", values)
+    job = release.api.get("apis/batch/v1", "cronjobs/yes-backup")["spec"]["jobTemplate"]
     pod = job["spec"]["template"]["spec"]
     variables = {it["name"]: it.get("value") for it in pod["containers"][0]["env"]}
     mounts = {it["name"]: it["mountPath"] for it in pod["containers"][0]["volumeMounts"]}
@@ -91,7 +91,7 @@ def check_role(release: Release) -> None:
     wanted["AWS_WEB_IDENTITY_TOKEN_FILE"] = f"{mounts[volume['name']]}/{token}"
     expect(pod["serviceAccountName"] == "backups", "the backup job has its service account")
     expect(wanted.items() <= variables.items(), "its variables name the role and the token")
-    release.api.helm("uninstall", "with-role")
+    release.api.helm("uninstall", "yes")
 
 
 def check_omitted_values(release: Release, *names: str) -> None:

@@ -1,7 +1,7 @@
 {{/* The labels of a component. Arguments: the root context and the component. */}}
 {{- define "ranch.labels" -}}
 app.kubernetes.io/name: ranch
-app.kubernetes.io/instance: {{ (first .).Release.Name }}
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
@@ -83,7 +83,7 @@ securityContext:
 {{- define "ranch.adminKey" -}}
 - name: RANCH_ADMIN_KEY
   valueFrom:
-    secretKeyRef: {name: {{ . }}, key: admin.key}
+    secretKeyRef: {name: {{ quote . }}, key: admin.key}
 {{- end }}
 
 {{- define "ranch.lingering" -}}

@@ -27,7 +27,7 @@ spec:
         - name: RANCH_JOIN_SECRET
           valueFrom:
             # A node that has joined starts without it.
-            secretKeyRef: {name: {{ include "ranch.joinSecret" . }}, key: join.secret, optional: true}
+            secretKeyRef: {name: {{ include "ranch.joinSecret" . | quote }}, key: join.secret, optional: true}
         {{- end }}
         - name: ZONE
           valueFrom:
@@ -65,9 +65,9 @@ spec:
         - {name: data, mountPath: /var/lib/ranch}
         - {name: tmp, mountPath: /tmp}
   volumes:
-    - {name: config, configMap: {name: {{ .Release.Name }}}}
+    - {name: config, configMap: {name: {{ quote .Release.Name }}}}
     {{- if .State.ownCa }}
-    - {name: certs, secret: {secretName: {{ include "ranch.secret" . }}, defaultMode: 288}} # 0440
+    - {name: certs, secret: {secretName: {{ include "ranch.secret" . | quote }}, defaultMode: 288}} # 0440
     {{- end }}
     - {name: tmp, emptyDir: {}}
 {{- end }}

@@ -27,7 +27,7 @@ metadata:
   # A rollback to a revision without backups keeps the job. It goes with its owner instead.
   annotations: {helm.sh/resource-policy: keep}
   ownerReferences:
-    - {apiVersion: v1, kind: ConfigMap, name: {{ $.Release.Name }}, uid: {{ quote . }}}
+    - {apiVersion: v1, kind: ConfigMap, name: {{ quote $.Release.Name }}, uid: {{ quote . }}}
   {{- end }}
 spec:
   schedule: {{ .schedule | quote }}
@@ -66,7 +66,7 @@ spec:
                 {{- end }}
               {{- with .s3Secret }}
               envFrom:
-                - secretRef: {name: {{ . }}}
+                - secretRef: {name: {{ quote . }}}
               {{- end }}
               volumeMounts:
                 - {name: certs, mountPath: /etc/ranch/certs}
@@ -83,7 +83,7 @@ spec:
           volumes:
             - name: certs
               secret:
-                secretName: {{ $login }}
+                secretName: {{ quote $login }}
                 items:
                   - {key: ca.crt, path: ca.crt}
             - {name: tmp, emptyDir: {}}
@@ -98,13 +98,13 @@ spec:
             {{- with .encryptionSecret }}
             - name: encryption
               secret:
-                secretName: {{ . }}
+                secretName: {{ quote . }}
                 defaultMode: 288 # 0440
                 items:
                   - {key: backup.key, path: backup.key}
             {{- end }}
             {{- with .claim }}
-            - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
+            - {name: backups, persistentVolumeClaim: {claimName: {{ quote . }}}}
             {{- end }}
 {{- else if $.State.config }}
 {{- with lookup "batch/v1" "CronJob" $.Release.Namespace (print $.Release.Name "-backup") }}

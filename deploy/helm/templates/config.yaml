@@ -6,7 +6,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   annotations:
     ranch/values: {{ include "ranch.chosen" .State.given | quote }}
     checksum/pod: {{ include "ranch.checksum" . | quote }}

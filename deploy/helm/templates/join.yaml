@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}
+  name: {{ quote $name }}
   annotations:
     # No upgrade, rollback or uninstallation touches what a hook has created.
     helm.sh/hook: pre-install

@@ -25,7 +25,7 @@ spec:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
   annotations:
     checksum/pod: {{ include "ranch.checksum" . | quote }}
     ranch/storage: {{ .Values.nodes.storage | quote }}
@@ -48,7 +48,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.nodes.storageClass }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests: {storage: {{ .Values.nodes.storage }}}

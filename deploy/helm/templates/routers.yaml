@@ -49,10 +49,10 @@ spec:
             - {name: certs, mountPath: /etc/ranch/certs}
             - {name: tmp, mountPath: /tmp}
       volumes:
-        - {name: config, configMap: {name: {{ .Release.Name }}}}
+        - {name: config, configMap: {name: {{ quote .Release.Name }}}}
         - name: certs
           secret:
-            secretName: {{ include "ranch.secret" . }}
+            secretName: {{ include "ranch.secret" . | quote }}
             defaultMode: 288 # 0440
             items:
               - {key: ca.crt, path: ca.crt}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ quote .Release.Name }}
 spec:
   selector: {{- include "ranch.labels" (list . (.State.ownCa | ternary "router" "node")) | nindent 4 }}
   ports:
