@@ -7,6 +7,8 @@ metadata:
     checksum/settings: {{ include "ranch.settings" . | sha256sum }}
 spec:
   {{- include "ranch.pod" . | nindent 2 }}
+  # As in ranch-node.service, plus the pause before the stop.
+  terminationGracePeriodSeconds: 65
   {{- include "ranch.spread" $node | nindent 2 }}
   affinity:
     podAntiAffinity:

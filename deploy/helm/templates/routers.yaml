@@ -25,6 +25,8 @@ spec:
         checksum/settings: {{ include "ranch.settings" . | sha256sum }}
     spec:
       {{- include "ranch.pod" . | nindent 6 }}
+      # As in ranch-router.service, plus the pause before the stop.
+      terminationGracePeriodSeconds: 35
       {{- include "ranch.spread" $router | nindent 6 }}
       containers:
         - name: router
