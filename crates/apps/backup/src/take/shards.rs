@@ -19,7 +19,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use prost::Message as _;
 use ranch_api::admin::{ExportPiece, ExportedTenant, ShardExport};
-use ranch_http_client::ClientError;
 use ranch_proto::hex;
 use ranch_proto::schema::{ChunkOutline, TenantRecord};
 use tokio::sync::Semaphore;
@@ -100,20 +99,12 @@ impl Shard {
 /// Progress of one export.
 struct Export<'a> {
     about: ShardExport,
-    step: Step,
     /// The ids of the selected tenants that are incomplete, in order, with [`Offer::chunks`].
     selected: VecDeque<(String, Vec<&'a [ChunkRef]>)>,
     /// Chunks of the tenant that is being read.
     chunks: Vec<ChunkRef>,
     /// The pieces of the last batch that are not processed yet.
     received: VecDeque<ExportPiece>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    Select,
-    Piece(u64),
-    Done,
 }
 
 impl<'a> ShardReader<'a> {
@@ -164,9 +155,12 @@ impl<'a> ShardReader<'a> {
             shard.data.position =
                 StoredShard { shard: id, node: about.node, applied: about.applied };
             let (selected, chunks, received) = <_>::default();
-            let mut export = Export { about, step: Step::Select, selected, chunks, received };
-            let Some(why) = self.read_export(&mut shard, &mut export, turns).await? else {
-                return Ok((id, Ok(shard.data)));
+            let mut export = Export { about, selected, chunks, received };
+            let why = match self.read_export(&mut shard, &mut export, turns).await {
+                Ok(()) => return Ok((id, Ok(shard.data))),
+                // The export is lost, usually because its node has failed.
+                Err(BackupError::Client(why)) if why.is_conflict() || why.is_transient() => why,
+                Err(error) => return Err(error),
             };
             shard.lost_exports += 1;
             if shard.lost_exports < EXPORTS_MAX {
@@ -192,52 +186,22 @@ impl<'a> ShardReader<'a> {
         Ok((id, Ok(shard.data)))
     }
 
-    /// Reads an export to its end. If the export is lost, usually because its node has failed,
-    /// returns why.
+    /// Reads an export to its end.
     async fn read_export(
         &self,
         shard: &mut Shard,
         export: &mut Export<'a>,
         turns: &Semaphore,
-    ) -> Result<Option<ClientError>, BackupError> {
-        while export.step != Step::Done {
-            // The semaphore is fair, and is never closed.
-            let _turn = turns.acquire().await;
-            if let Some(why) = self.step(shard, export).await? {
-                return Ok(Some(why));
+    ) -> Result<(), BackupError> {
+        in_turn(turns, async || self.select(shard, export).await).await?;
+        if !export.selected.is_empty() {
+            let mut number = 0;
+            while in_turn(turns, async || self.read_piece(shard, export, number).await).await? {
+                number += 1;
             }
         }
         self.api.close(&export.about).await;
-        Ok(None)
-    }
-
-    /// Takes the next step of an export. If the export is lost, returns why.
-    async fn step(
-        &self,
-        shard: &mut Shard,
-        export: &mut Export<'a>,
-    ) -> Result<Option<ClientError>, BackupError> {
-        let (started, mut first_error) = (Instant::now(), None);
-        loop {
-            let result = match export.step {
-                Step::Select => self.select(shard, export).await,
-                Step::Piece(number) => self.read_piece(shard, export, number).await,
-                Step::Done => Ok(()),
-            };
-            match result {
-                Err(BackupError::Client(error)) if error.is_conflict() => {
-                    return Ok(first_error.or(Some(error)));
-                }
-                Err(BackupError::Client(error)) if error.is_transient() => {
-                    if started.elapsed() > RETRY_TIMEOUT {
-                        return Ok(Some(error));
-                    }
-                    first_error.get_or_insert(error);
-                    tokio::time::sleep(PAUSE).await;
-                }
-                result => return result.map(|()| None),
-            }
-        }
+        Ok(())
     }
 
     /// Takes unchanged tenants from the previous backup, and limits the export to the others.
@@ -254,7 +218,6 @@ impl<'a> ShardReader<'a> {
         }
         let positions: Vec<_> = listed.iter().map(|(position, _)| *position).collect();
         if positions.is_empty() {
-            export.step = Step::Done;
             return Ok(());
         }
         self.api.select(&export.about, &positions).await?;
@@ -272,7 +235,7 @@ impl<'a> ShardReader<'a> {
             try_join_all(bases.iter().map(|base| self.api.offer(&export.about, base))).await?;
         }
         self.bar.inc_length(listed.iter().map(|(_, tenant)| tenant.storage_bytes).sum());
-        (export.selected, export.step) = (selected, Step::Piece(0));
+        export.selected = selected;
         Ok(())
     }
 
@@ -288,12 +251,13 @@ impl<'a> ShardReader<'a> {
         Some(StoredTenant { exported: tenant.clone(), chunks: previous.chunks.clone() })
     }
 
+    /// Returns whether more pieces follow.
     async fn read_piece(
         &self,
         shard: &mut Shard,
         export: &mut Export<'a>,
         number: u64,
-    ) -> Result<(), BackupError> {
+    ) -> Result<bool, BackupError> {
         if export.received.is_empty() {
             let allows_batch = export.selected.len() >= BATCH_TENANTS_MIN;
             export.received =
@@ -327,13 +291,10 @@ impl<'a> ShardReader<'a> {
                 let chunks = std::mem::take(&mut export.chunks);
                 shard.complete(StoredTenant { exported, chunks });
             }
-            ExportPiece::End(_) => {
-                export.step = Step::Done;
-                return Ok(());
-            }
+            ExportPiece::End(_) => return Ok(false),
         }
-        (export.step, export.received) = (Step::Piece(number + 1), received);
-        Ok(())
+        export.received = received;
+        Ok(true)
     }
 
     /// Stores the chunk that is a piece of an export, unless the repository has it.
@@ -385,5 +346,29 @@ impl<'a> ShardReader<'a> {
             whole.extend_from_slice(&part);
         }
         Ok(whole.into())
+    }
+}
+
+/// Waits for a turn, and takes one step of an export. Retries it after transient errors.
+async fn in_turn<T>(
+    turns: &Semaphore,
+    mut step: impl AsyncFnMut() -> Result<T, BackupError>,
+) -> Result<T, BackupError> {
+    // The semaphore is fair, and is never closed.
+    let _turn = turns.acquire().await;
+    let (started, mut first_error) = (Instant::now(), None);
+    loop {
+        match step().await {
+            Err(BackupError::Client(error)) if error.is_conflict() => {
+                return Err(BackupError::Client(first_error.unwrap_or(error)));
+            }
+            Err(BackupError::Client(error))
+                if error.is_transient() && started.elapsed() <= RETRY_TIMEOUT =>
+            {
+                first_error.get_or_insert(error);
+                tokio::time::sleep(PAUSE).await;
+            }
+            result => return result,
+        }
     }
 }
