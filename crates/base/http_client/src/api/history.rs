@@ -16,7 +16,7 @@ use crate::{Body, ClientError};
 impl PhextClient {
     /// Reads the scroll at `at` as it was at `moment`, a revision or a time.
     pub async fn read_version(&self, at: &Coordinate, moment: &str) -> Result<Bytes, ClientError> {
-        Ok(self.read_contents(at, Some(moment)).await?.bytes)
+        Ok(self.download(at, Some(moment)).await?.1.bytes)
     }
 
     /// Restores the text that the scroll at `at` had at `moment`, as a new revision.

@@ -84,7 +84,7 @@ impl PhextClient {
         found(self.read_scroll(at, None).await)
     }
 
-    /// As [`PhextClient::read_contents`], with the revision and the expiry.
+    /// As [`PhextClient::read_current`], or as the scroll was at `moment`, a revision or a time.
     pub async fn read_scroll(
         &self,
         at: &Coordinate,
@@ -97,16 +97,7 @@ impl PhextClient {
         Ok(Scroll { contents, revision, ttl_s, attributes: Attributes::in_headers(&headers) })
     }
 
-    /// Reads a text or a file, now or as it was at `moment`, a revision or a time.
-    pub async fn read_contents(
-        &self,
-        at: &Coordinate,
-        moment: Option<&str>,
-    ) -> Result<Contents, ClientError> {
-        Ok(self.download(at, moment).await?.1)
-    }
-
-    async fn download(
+    pub(super) async fn download(
         &self,
         at: &Coordinate,
         moment: Option<&str>,
