@@ -25,10 +25,10 @@ use ranch_http_client::api::admin;
 use ranch_http_client::{Call, Http};
 use ranch_terminal::notice;
 use ranch_terminal::signals::StopSignals;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 
 use super::copies;
-use control::{ControlRequest, ControlResponse, ControlServer, PendingRequest};
+use control::{ControlRequest, ControlResponse, ControlServer};
 use plan::Plan;
 use supervisor::{Event, Supervisor};
 
@@ -127,10 +127,10 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
     let Some(listener) = listener else {
         return Box::pin(single::run(&plan, admin_key, &http, stop)).await;
     };
-    let mut children = Supervisor::start(plan.children(&admin_key, listener)?);
+    let (mut children, events) = Supervisor::start(plan.children(&admin_key, listener)?);
     let mut asked_to_stop = false;
     let result = tokio::select! {
-        result = supervise(&plan, &http, &mut children) => result,
+        result = supervise(&plan, &http, &children, events) => result,
         () = stop.next() => {
             asked_to_stop = true;
             Ok(())
@@ -148,31 +148,39 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
 
 /// Waits until the ranch is ready, prints how to use it, and supervises its processes. Returns only
 /// after an error.
-async fn supervise(plan: &Plan, http: &Http, children: &mut Supervisor) -> Result<(), CliError> {
+async fn supervise(
+    plan: &Plan,
+    http: &Http,
+    children: &Supervisor,
+    mut events: mpsc::Receiver<Event>,
+) -> Result<(), CliError> {
     let welcome = tokio::select! {
         welcome = wait_until_ready(plan, http) => welcome?,
-        failure = first_failure(children) => return Err(failure.into()),
+        failure = first_failure(&mut events) => return Err(failure.into()),
     };
     children.enable_restarts();
-    let mut requests = listen_for_requests(plan);
-    output::line(&welcome)?;
-    loop {
-        tokio::select! {
-            event = children.next() => match event {
-                Some(event) => notice(&event.to_string()),
-                None => return Err(UpError::AllGivenUp { logs: plan.root().to_owned() }.into()),
-            },
-            (request, reply) = next_request(&mut requests) => {
-                handle_request(children, request, reply);
-            }
+    let answer = async |request: ControlRequest| match request {
+        ControlRequest::List => ControlResponse::Names(children.names()),
+        ControlRequest::Restart { name, program } => {
+            notice(&format!("restarting {name} with {}", program.display()));
+            children.restart(&name, program).await
         }
+    };
+    let reporting = async {
+        while let Some(event) = events.recv().await {
+            notice(&event.to_string());
+        }
+    };
+    tokio::select! {
+        failed = answer_requests(plan, &welcome, answer) => failed,
+        () = reporting => Err(UpError::AllGivenUp { logs: plan.root().to_owned() }.into()),
     }
 }
 
 /// Waits until a process cannot start.
-async fn first_failure(children: &mut Supervisor) -> UpError {
+async fn first_failure(events: &mut mpsc::Receiver<Event>) -> UpError {
     loop {
-        match children.next().await {
+        match events.recv().await {
             Some(Event::Failed { name, reason, log }) => {
                 return UpError::ChildFailed { name, reason, log };
             }
@@ -197,38 +205,23 @@ async fn wait_until_ready(plan: &Plan, http: &Http) -> Result<String, CliError> 
     Ok(welcome)
 }
 
-fn listen_for_requests(plan: &Plan) -> Option<ControlServer> {
-    let report = |error: &std::io::Error| {
+/// Opens the control socket, prints `welcome`, and answers requests. Returns only after an error.
+async fn answer_requests(
+    plan: &Plan,
+    welcome: &str,
+    answer: impl AsyncFn(ControlRequest) -> ControlResponse,
+) -> Result<(), CliError> {
+    let server = ControlServer::listen(plan.root()).inspect_err(|error| {
         notice(&format!(
             "cannot create the control socket in {}, so `ranch upgrade` will not work: {error}",
             plan.root().display()
         ));
-    };
-    ControlServer::listen(plan.root()).inspect_err(report).ok()
-}
-
-async fn next_request(requests: &mut Option<ControlServer>) -> PendingRequest {
-    match requests {
-        Some(requests) => requests.next().await,
-        None => std::future::pending().await,
+    });
+    output::line(welcome)?;
+    if let Ok(server) = server {
+        server.serve(answer).await;
     }
-}
-
-fn handle_request(
-    children: &Supervisor,
-    request: ControlRequest,
-    reply: oneshot::Sender<ControlResponse>,
-) {
-    match request {
-        ControlRequest::List => {
-            // Sending fails if the client has disconnected, which is harmless.
-            let _ = reply.send(ControlResponse::Names(children.names()));
-        }
-        ControlRequest::Restart { name, program } => {
-            notice(&format!("restarting {name} with {}", program.display()));
-            children.restart(&name, program, reply);
-        }
-    }
+    std::future::pending().await
 }
 
 /// Waits until a check of the ranch succeeds.

@@ -7,17 +7,15 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{mpsc, oneshot};
 
 /// Name of the socket in the data directory.
 const SOCKET: &str = "up.sock";
 /// Name of the router's process.
 pub const ROUTER: &str = "router";
-/// Maximum requests in the queue.
-const QUEUE: usize = 8;
 
 /// A request to `ranch up`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,14 +44,10 @@ pub enum ControlResponse {
     Refused(String),
 }
 
-/// A request, and the sender for its response.
-pub type PendingRequest = (ControlRequest, oneshot::Sender<ControlResponse>);
-
-/// Accepts requests in a data directory until it is dropped.
+/// The socket in a data directory, which exists until this is dropped.
 pub struct ControlServer {
     file: PathBuf,
-    waiting: mpsc::Receiver<PendingRequest>,
-    task: tokio::task::JoinHandle<()>,
+    listener: UnixListener,
 }
 
 impl ControlServer {
@@ -66,46 +60,34 @@ impl ControlServer {
         }
         let listener = UnixListener::bind(&file)?;
         fs::set_permissions(&file, fs::Permissions::from_mode(0o600))?;
-        let (sender, waiting) = mpsc::channel(QUEUE);
-        let task = tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, sender.clone()));
-            }
-        });
-        Ok(Self { file, waiting, task })
+        Ok(Self { file, listener })
     }
 
-    /// Waits for the next request.
-    pub async fn next(&mut self) -> PendingRequest {
-        match self.waiting.recv().await {
-            Some(request) => request,
-            // The listener has failed, so there will be no more requests.
-            None => std::future::pending().await,
-        }
+    /// Answers the requests of all clients concurrently. Returns only if the listener fails.
+    pub async fn serve(&self, answer: impl AsyncFn(ControlRequest) -> ControlResponse) {
+        let clients = stream::unfold(&self.listener, |listener| async move {
+            Some((listener.accept().await.ok()?.0, listener))
+        });
+        clients.for_each_concurrent(None, |client| serve_client(client, &answer)).await;
     }
 }
 
 impl Drop for ControlServer {
     fn drop(&mut self) {
-        self.task.abort();
         // The next `ranch up` removes a socket that is left.
         let _ = fs::remove_file(&self.file);
     }
 }
 
-async fn serve(stream: UnixStream, requests: mpsc::Sender<PendingRequest>) {
+async fn serve_client(
+    stream: UnixStream,
+    answer: &impl AsyncFn(ControlRequest) -> ControlResponse,
+) {
     let (input, mut output) = stream.into_split();
     let mut lines = BufReader::new(input).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let response = match serde_json::from_str(&line) {
-            Ok(request) => {
-                let (reply, response) = oneshot::channel();
-                let ended = || ControlResponse::Refused("`ranch up` is stopping".to_owned());
-                match requests.send((request, reply)).await {
-                    Ok(()) => response.await.unwrap_or_else(|_| ended()),
-                    Err(_) => ended(),
-                }
-            }
+            Ok(request) => answer(request).await,
             Err(error) => ControlResponse::Refused(format!("invalid request: {error}")),
         };
         // Encoding these strings cannot fail.
@@ -148,18 +130,18 @@ mod tests {
     async fn requests_are_received_and_answered() {
         let dir = tempfile::tempdir().unwrap();
         assert!(ControlClient::find(dir.path()).await.is_none());
-        let mut requests = ControlServer::listen(dir.path()).unwrap();
+        let server = ControlServer::listen(dir.path()).unwrap();
         let mode = dir.path().join(SOCKET).metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let mut client = ControlClient::find(dir.path()).await.unwrap();
         let request = ControlRequest::Restart { name: "node1".into(), program: "/bin/new".into() };
-        let answer = async {
-            let (request, reply) = requests.next().await;
-            reply.send(ControlResponse::Refused(format!("{request:?}"))).unwrap();
+        let echo = async |request: ControlRequest| ControlResponse::Refused(format!("{request:?}"));
+        let response = tokio::select! {
+            response = client.send(&request) => response,
+            () = server.serve(echo) => panic!("the listener has failed"),
         };
-        let (response, ()) = tokio::join!(client.send(&request), answer);
         assert_eq!(response.unwrap(), ControlResponse::Refused(format!("{request:?}")));
-        drop(requests);
+        drop(server);
         assert!(ControlClient::find(dir.path()).await.is_none());
     }
 }

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::pin::pin;
 
 use ranch_cli::error::CliError;
-use ranch_cli::output;
 use ranch_connection::local::NEW_DEMO_KEY_FILE;
 use ranch_http_client::Http;
 use ranch_proto::api_key::Secret;
@@ -16,9 +15,9 @@ use ranch_terminal::signals::{StopCause, StopSignals};
 use tokio::sync::oneshot;
 
 use super::child::{self, LOG_CHECK_INTERVAL, LOG_MAX};
-use super::control::ControlResponse;
+use super::control::{ControlRequest, ControlResponse};
 use super::plan::Plan;
-use super::{listen_for_requests, next_request, wait_until_ready};
+use super::{answer_requests, wait_until_ready};
 use crate::server::{memberships, node};
 
 /// The response to `ranch upgrade`.
@@ -61,14 +60,11 @@ pub async fn run(
 /// Prints how to use the ranch once it is ready, and limits its log. Returns only after an error.
 async fn attend(plan: &Plan, http: &Http, log: &Path) -> Result<(), CliError> {
     let welcome = wait_until_ready(plan, http).await?;
-    let mut requests = listen_for_requests(plan);
-    output::line(&welcome)?;
+    let refuse = async |_: ControlRequest| ControlResponse::Refused(NO_RESTARTS.to_owned());
+    let mut answering = pin!(answer_requests(plan, &welcome, refuse));
     loop {
         tokio::select! {
-            (_, reply) = next_request(&mut requests) => {
-                // Sending fails if the client has disconnected, which is harmless.
-                let _ = reply.send(ControlResponse::Refused(NO_RESTARTS.to_owned()));
-            }
+            failed = &mut answering => return failed,
             // If the rotation fails, the log just keeps growing.
             () = tokio::time::sleep(LOG_CHECK_INTERVAL) => drop(child::rotate(log, LOG_MAX)),
         }

@@ -85,7 +85,6 @@ const STOPPED: [DesiredState; 2] = [DesiredState::Stop, DesiredState::Kill];
 /// All processes, in the order of their start.
 pub struct Supervisor {
     processes: Vec<SupervisedProcess>,
-    events: mpsc::Receiver<Event>,
 }
 
 struct SupervisedProcess {
@@ -97,8 +96,8 @@ struct SupervisedProcess {
 
 impl Supervisor {
     /// Starts all processes. Until [`Supervisor::enable_restarts`] is called, a process that
-    /// exits with an error is not restarted.
-    pub fn start(specs: Vec<ChildSpec>) -> Self {
+    /// exits with an error is not restarted. The events end when no process is left.
+    pub fn start(specs: Vec<ChildSpec>) -> (Self, mpsc::Receiver<Event>) {
         let (sender, events) = mpsc::channel(64);
         let start = |spec: ChildSpec| {
             let (desired, desired_states) = watch::channel(DesiredState::Start);
@@ -107,7 +106,7 @@ impl Supervisor {
             let monitor = Monitor { spec, desired_states, restarts: wanted, events, failures: 0 };
             SupervisedProcess { name, restarts, desired, task: tokio::spawn(monitor.run()) }
         };
-        Self { processes: specs.into_iter().map(start).collect(), events }
+        (Self { processes: specs.into_iter().map(start).collect() }, events)
     }
 
     /// Names of the processes, in the order of their start.
@@ -115,32 +114,23 @@ impl Supervisor {
         self.processes.iter().map(|process| process.name.clone()).collect()
     }
 
-    /// Restarts a process with another binary. The response on `reply` does not mean that the new
-    /// process is healthy.
-    pub fn restart(&self, name: &str, program: PathBuf, reply: oneshot::Sender<ControlResponse>) {
+    /// Restarts a process with another binary. The response does not mean that the new process is
+    /// healthy.
+    pub async fn restart(&self, name: &str, program: PathBuf) -> ControlResponse {
         let process = self.processes.iter().find(|process| process.name == name);
         let Some(process) = process.filter(|process| !process.task.is_finished()) else {
-            // Sending fails if the client has disconnected, which is harmless.
-            let _ = reply.send(ControlResponse::Refused(format!("there is no process {name}")));
-            return;
+            return ControlResponse::Refused(format!("there is no process {name}"));
         };
-        if let Err(error) = process.restarts.try_send(Restart { program, reply }) {
-            let (mpsc::error::TrySendError::Full(restart)
-            | mpsc::error::TrySendError::Closed(restart)) = error;
-            let _ = restart
-                .reply
-                .send(ControlResponse::Refused(format!("{name} is already being restarted")));
+        let (reply, response) = oneshot::channel();
+        if process.restarts.try_send(Restart { program, reply }).is_err() {
+            return ControlResponse::Refused(format!("{name} is already being restarted"));
         }
+        response.await.unwrap_or_else(|_| ControlResponse::Refused(format!("{name} has ended")))
     }
 
     /// From now on, every process that exits is restarted.
     pub fn enable_restarts(&self) {
         self.desired(DesiredState::Run);
-    }
-
-    /// Waits for the next event; `None` if no process is left.
-    pub async fn next(&mut self) -> Option<Event> {
-        self.events.recv().await
     }
 
     /// Stops the router, which was started last, and then the nodes in the order of their start.

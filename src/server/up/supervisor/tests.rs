@@ -20,11 +20,11 @@ fn shell(dir: &Path, name: &str, script: &str) -> ChildSpec {
 async fn a_failure_at_the_start_is_final() {
     let dir = tempfile::tempdir().unwrap();
     let spec = shell(dir.path(), "node1", "echo 'ranch: the port is in use' >&2; exit 1");
-    let mut children = Supervisor::start(vec![spec.clone()]);
-    let event = children.next().await.unwrap();
+    let (_children, mut events) = Supervisor::start(vec![spec.clone()]);
+    let event = events.recv().await.unwrap();
     let reason = "the port is in use".to_owned();
     assert_eq!(event, Event::Failed { name: "node1".into(), reason, log: spec.log });
-    assert_eq!(children.next().await, None);
+    assert_eq!(events.recv().await, None);
 }
 
 #[tokio::test]
@@ -36,10 +36,10 @@ async fn a_killed_process_is_restarted() {
         "if [ -e {mark} ]; then echo again; exit 1; fi; : > {mark}; kill -9 $$",
         mark = mark.display()
     );
-    let mut children = Supervisor::start(vec![shell(dir.path(), "node1", &script)]);
-    let first = children.next().await.unwrap();
+    let (_children, mut events) = Supervisor::start(vec![shell(dir.path(), "node1", &script)]);
+    let first = events.recv().await.unwrap();
     assert!(matches!(&first, Event::Restarting { reason, .. } if reason.contains('9')), "{first}");
-    let second = children.next().await.unwrap();
+    let second = events.recv().await.unwrap();
     assert!(matches!(&second, Event::Failed { reason, .. } if reason == "again"), "{second}");
 }
 
@@ -56,7 +56,7 @@ async fn the_router_stops_first_then_the_nodes_in_order() {
     };
     let specs = vec![spec("node1"), spec("node2"), spec("router")];
     let logs: Vec<_> = specs.iter().map(|spec| spec.log.clone()).collect();
-    let mut children = Supervisor::start(specs);
+    let (mut children, _events) = Supervisor::start(specs);
     let ready =
         |log: &std::path::PathBuf| std::fs::read_to_string(log).is_ok_and(|t| t == "ready\n");
     while !logs.iter().all(ready) {
@@ -72,12 +72,12 @@ async fn processes_that_ignore_the_signal_are_killed() {
     let script = "trap '' TERM; echo ready; while true; do read x; done";
     let spec = shell(dir.path(), "node1", script);
     let log = spec.log.clone();
-    let mut children = Supervisor::start(vec![spec]);
+    let (mut children, mut events) = Supervisor::start(vec![spec]);
     while !std::fs::read_to_string(&log).is_ok_and(|text| text == "ready\n") {
         tokio::task::yield_now().await;
     }
     children.kill().await;
-    assert_eq!(children.next().await, None);
+    assert_eq!(events.recv().await, None);
 }
 
 #[test]
