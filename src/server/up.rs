@@ -1,7 +1,7 @@
 //! `ranch up` runs this machine's nodes and a router, and prints a curl command that works.
 //!
 //! Each node and the router is a process in its own process group. An interrupt from the terminal
-//! therefore reaches only `ranch up`, which stops them in order. Children keep a pipe to their
+//! therefore reaches only `ranch up`, which stops them in order. Children keep a socket to their
 //! parent and stop by themselves when it exits for any reason. A [`single`] node has no children.
 
 mod child;

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use ranch_proto::api_key::Secret;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::process::{Child, Command};
 
 use crate::server::{kept_port, socket_passing};
 
@@ -58,31 +58,22 @@ pub struct ChildSpec {
 /// A started process.
 pub struct RunningChild {
     child: Child,
-    /// The connection by which the child detects that this process has exited.
-    pipe: Option<ParentLink>,
+    /// The other end of its standard input, by which it detects that this process has exited.
+    socket: UnixStream,
     log: PathBuf,
     /// Length of the log when the process started.
     log_start: u64,
 }
 
-/// The other end of the child's standard input.
-enum ParentLink {
-    Pipe(#[allow(dead_code)] ChildStdin),
-    Socket(UnixStream),
-}
-
 impl ChildSpec {
     /// Starts the process.
     pub fn start(&self) -> io::Result<RunningChild> {
-        let (stdin, socket) = match &self.listener {
-            Some(listener) => {
-                let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-                socket_passing::send(&ours, listener)?;
-                ours.set_nonblocking(true)?;
-                (Stdio::from(OwnedFd::from(theirs)), Some(UnixStream::from_std(ours)?))
-            }
-            None => (Stdio::piped(), None),
-        };
+        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        if let Some(listener) = &self.listener {
+            socket_passing::send(&ours, listener)?;
+        }
+        ours.set_nonblocking(true)?;
+        let socket = UnixStream::from_std(ours)?;
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
         let log_start = log.metadata()?.len();
         let mut command = Command::new(&self.program);
@@ -90,7 +81,7 @@ impl ChildSpec {
             .args(&self.args)
             .env_remove("RANCH_ADMIN_KEY")
             .env_remove(kept_port::MANAGER_VARIABLE)
-            .stdin(stdin)
+            .stdin(OwnedFd::from(theirs))
             .stdout(log.try_clone()?)
             .stderr(log)
             .process_group(0)
@@ -101,11 +92,7 @@ impl ChildSpec {
         if let Some(key) = &self.admin_key {
             command.env("RANCH_ADMIN_KEY", key.expose());
         }
-        let mut child = command.spawn()?;
-        // Taken out of `child`, because waiting for the child would close it.
-        let pipe = child.stdin.take().map(ParentLink::Pipe);
-        let pipe = pipe.or(socket.map(ParentLink::Socket));
-        Ok(RunningChild { child, pipe, log: self.log.clone(), log_start })
+        Ok(RunningChild { child: command.spawn()?, socket, log: self.log.clone(), log_start })
     }
 }
 
@@ -117,12 +104,7 @@ impl RunningChild {
 
     /// Waits until a child that received a listening socket reports that it serves.
     pub async fn wait_until_serving(&mut self) -> io::Result<()> {
-        let Some(ParentLink::Socket(socket)) = &mut self.pipe else { return Ok(()) };
-        let mut byte = [0];
-        match socket.read(&mut byte).await? {
-            0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            _ => Ok(()),
-        }
+        self.socket.read_u8().await.map(drop)
     }
 
     /// Reason for the exit: the last line of the log, or the status if there is none. If the
@@ -193,6 +175,8 @@ fn last_line(log: &Path, start: u64) -> io::Result<Option<String>> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
     use super::*;
 
     fn shell(dir: &Path, script: &str) -> ChildSpec {
@@ -231,7 +215,7 @@ mod tests {
         child.rotate_log_above(100).unwrap();
         assert_eq!(fs::read_to_string(&child.log).unwrap(), "before\n", "still short");
         child.rotate_log_above(3).unwrap();
-        drop(child.pipe.take());
+        child.socket.shutdown().await.unwrap();
         let status = child.wait().await.unwrap();
         assert_eq!(child.exit_reason(status), "after");
         let aside = fs::read_to_string(dir.path().join("shell.log.1")).unwrap();
@@ -258,7 +242,7 @@ mod tests {
     async fn a_child_notices_the_exit_of_its_parent() {
         let dir = tempfile::tempdir().unwrap();
         let mut child = shell(dir.path(), "read x; echo gone").start().unwrap();
-        drop(child.pipe.take());
+        child.socket.shutdown().await.unwrap();
         let status = child.wait().await.unwrap();
         assert_eq!(child.exit_reason(status), "gone");
         assert_eq!(status.signal(), None);
