@@ -19,7 +19,7 @@ use ranch_proto::{NodeId, Shards as _};
 use ranch_server_runtime::logging;
 use ranch_terminal::signals::{StopCause, StopSignals};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use super::certs::{join_secret, loopback};
 use super::kept_port::KeptPort;
@@ -145,10 +145,15 @@ pub async fn run_until(
     let (shards, data_dir) = (running.any_shards(), Some(node.data_dir.clone()));
     let directory = Arc::clone(shards.directory());
     tokio::spawn(loopback::follow(Arc::clone(&config), security, directory, data_dir));
-    let mut embedded = None;
+    let (stop_router, stopped) = oneshot::channel();
+    let mut embedded = JoinSet::new();
     let routing = async {
-        let router = EmbeddedRouter::start(shards, &node, &config, startup_file, kept).await?;
-        embedded.insert(router).wait_for_error().await
+        start_router(&mut embedded, shards, &node, &config, startup_file, kept, stopped).await?;
+        // A router ends by itself only after an error.
+        let Some(ended) = embedded.join_next().await else {
+            return std::future::pending::<Result<(), ServerError>>().await;
+        };
+        ended.unwrap_or_else(|error| Err(ServerError::Task { reason: error.to_string() }))
     };
     let end = tokio::select! {
         cause = stopping => Ok(cause),
@@ -158,8 +163,10 @@ pub async fn run_until(
         error = memberships::restart_once_forgotten(&config, &record), if is_empty => Err(error),
         change = addresses::until_changed(&config, &node) => Err(change),
     };
-    if let Some(router) = embedded {
-        router.stop(end.as_ref().copied().unwrap_or(StopCause::Other)).await;
+    // Sending fails if no router is running.
+    let _ = stop_router.send(end.as_ref().copied().unwrap_or(StopCause::Other));
+    if let Some(Err(error)) = embedded.join_next().await {
+        tracing::error!(%error, "the embedded router failed");
     }
     if let Err(error) = end {
         if matches!(error, ServerError::Node(NodeError::Removed { .. })) {
@@ -204,59 +211,29 @@ pub fn find_node(config: &Config, name: Option<String>) -> Result<&NodeConfig, S
     Err(ServerError::UnknownNode { name, known: known.join(", ") })
 }
 
-/// The router embedded in a node, if there is one.
-struct EmbeddedRouter {
-    task: Option<JoinHandle<Result<(), ServerError>>>,
-    stop: oneshot::Sender<StopCause>,
-}
-
-impl EmbeddedRouter {
-    async fn start(
-        shards: AnyShards,
-        node: &NodeConfig,
-        config: &Arc<Config>,
-        startup_file: Option<PathBuf>,
-        kept: KeptPort,
-    ) -> Result<Self, ServerError> {
-        let (stop, stopped) = oneshot::channel();
-        let Some(addr) = &node.listen else { return Ok(Self { task: None, stop }) };
-        join_secret::until_registered(config).await;
-        let key = format!("[[node]] {} listen", node.name);
-        let (listener, is_awaited) =
-            kept.listen(addr, &key, config.router.tls_cert.is_some()).await?;
-        let config = Arc::clone(config);
-        let router_tls = tls::for_router(&config, &Security::Plain)?;
-        let identity = router::identity(node.id.into(), node.data_dir.join("notifications.json"));
-        let place =
-            router::Place { role: Role::NodeWithRouter, identity, startup_file, is_awaited };
-        let task = tokio::spawn(async move {
-            let stopped = async { stopped.await.unwrap_or(StopCause::Other) };
-            router::serve(listener, shards, &config, place, router_tls, stopped).await
-        });
-        Ok(Self { task: Some(task), stop })
-    }
-
-    /// Waits until the router ends by itself, which happens only after an error.
-    async fn wait_for_error(&mut self) -> Result<(), ServerError> {
-        match &mut self.task {
-            None => std::future::pending().await,
-            Some(task) => {
-                let result = task.await;
-                self.task = None;
-                result.unwrap_or_else(|error| Err(ServerError::Task { reason: error.to_string() }))
-            }
-        }
-    }
-
-    async fn stop(self, cause: StopCause) {
-        // Sending fails if the router has ended.
-        let _ = self.stop.send(cause);
-        if let Some(task) = self.task
-            && let Err(error) = task.await
-        {
-            tracing::error!(%error, "the embedded router failed");
-        }
-    }
+/// Starts the node's embedded router as one of `tasks`, if it has one.
+async fn start_router(
+    tasks: &mut JoinSet<Result<(), ServerError>>,
+    shards: AnyShards,
+    node: &NodeConfig,
+    config: &Arc<Config>,
+    startup_file: Option<PathBuf>,
+    kept: KeptPort,
+    stopped: oneshot::Receiver<StopCause>,
+) -> Result<(), ServerError> {
+    let Some(addr) = &node.listen else { return Ok(()) };
+    join_secret::until_registered(config).await;
+    let key = format!("[[node]] {} listen", node.name);
+    let (listener, is_awaited) = kept.listen(addr, &key, config.router.tls_cert.is_some()).await?;
+    let config = Arc::clone(config);
+    let router_tls = tls::for_router(&config, &Security::Plain)?;
+    let identity = router::identity(node.id.into(), node.data_dir.join("notifications.json"));
+    let place = router::Place { role: Role::NodeWithRouter, identity, startup_file, is_awaited };
+    tasks.spawn(async move {
+        let stopped = async { stopped.await.unwrap_or(StopCause::Other) };
+        router::serve(listener, shards, &config, place, router_tls, stopped).await
+    });
+    Ok(())
 }
 
 #[cfg(test)]
