@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
 
 use super::Mode;
 use super::load::{Measurements, Plan, Target};
@@ -37,16 +36,31 @@ pub async fn run<T: Target>(
     stop: impl Future<Output = ()>,
     mut on_interval: impl FnMut(Interval) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let mut run = Run::start(plan, clients);
-    let counted_from = run.start + plan.warmup;
+    let (start, count) = (Instant::now(), clients.len() as u32);
+    let counted_from = start + plan.warmup;
     let end = counted_from + plan.measured;
+    let (over, measurements) = (AtomicBool::new(false), Mutex::new(Measurements::new()));
+    let run = Arc::new(Run { plan: Arc::clone(plan), counted_from, end, over, measurements });
+    let mut tasks = Vec::new();
+    for (target, index) in clients.into_iter().zip(0..) {
+        let schedule = plan.rate.map(|rate| Schedule::new(start, rate, count, index));
+        tasks.push(tokio::spawn(Arc::clone(&run).client(target, schedule)));
+    }
     let mut stop = pin!(stop);
     let (mut from, mut reported) = (counted_from, Ok(()));
     let warm = tokio::select! {
         () = tokio::time::sleep_until(counted_from.into()) => true,
         () = &mut stop => false,
     };
-    run.stolen = steal_time::total();
+    let mut stolen = steal_time::total();
+    // Takes the measurements since the last call.
+    let mut take_interval = |from: Instant, until: Instant| {
+        let mut sum = std::mem::replace(&mut *run.measurements.lock(), Measurements::new());
+        let before = std::mem::replace(&mut stolen, steal_time::total());
+        sum.stolen = stolen.zip(before).map_or_default(|(now, then)| now.saturating_sub(then));
+        let took = until.saturating_duration_since(from);
+        Interval { from: from.saturating_duration_since(counted_from), took, measurements: sum }
+    };
     while warm && reported.is_ok() {
         let until = end.min(from + plan.interval);
         tokio::select! {
@@ -54,64 +68,27 @@ pub async fn run<T: Target>(
             () = tokio::time::sleep_until(end.into()) => break,
             () = &mut stop => break,
         }
-        reported = on_interval(run.take_interval(counted_from, from, until));
+        reported = on_interval(take_interval(from, until));
         from = until;
     }
     let until = end.min(Instant::now());
     run.over.store(until < end, Ordering::Relaxed);
-    run.wait_for_responses().await;
+    // Clients end by themselves, after their last responses.
+    join_all(tasks).await;
     reported?;
-    on_interval(run.take_interval(counted_from, from, until))
+    on_interval(take_interval(from, until))
 }
 
-/// All running clients.
+/// What all clients share.
 struct Run {
-    start: Instant,
+    plan: Arc<Plan>,
+    /// The end of the warm-up.
+    counted_from: Instant,
+    end: Instant,
     /// Set to end the run early.
-    over: Arc<AtomicBool>,
-    /// Shared by all clients: histograms are large, and one thread runs the clients.
-    measurements: Arc<Mutex<Measurements>>,
-    clients: Vec<JoinHandle<()>>,
-    /// Total steal time at the end of the last interval, or of the warm-up.
-    stolen: Option<Duration>,
-}
-
-impl Run {
-    fn start<T: Target>(plan: &Arc<Plan>, clients: Vec<T>) -> Self {
-        let count = clients.len() as u32;
-        let (start, over) = (Instant::now(), Arc::default());
-        let mut run = Self {
-            start,
-            over,
-            measurements: Arc::new(Mutex::new(Measurements::new())),
-            clients: Vec::new(),
-            stolen: None,
-        };
-        for (target, index) in clients.into_iter().zip(0..) {
-            let schedule = plan.rate.map(|rate| Schedule::new(start, rate, count, index));
-            let measurements = Arc::clone(&run.measurements);
-            let (plan, over) = (Arc::clone(plan), Arc::clone(&run.over));
-            let client = Client { plan, target, measurements, start, over };
-            run.clients.push(tokio::spawn(client.run(schedule)));
-        }
-        run
-    }
-
-    /// Takes the measurements since the last call.
-    fn take_interval(&mut self, counted_from: Instant, from: Instant, until: Instant) -> Interval {
-        let mut sum = std::mem::replace(&mut *self.measurements.lock(), Measurements::new());
-        let stolen = steal_time::total();
-        let since = stolen.zip(self.stolen).map(|(now, then)| now.saturating_sub(then));
-        sum.stolen = since.unwrap_or_default();
-        self.stolen = stolen;
-        let took = until.saturating_duration_since(from);
-        Interval { from: from.saturating_duration_since(counted_from), took, measurements: sum }
-    }
-
-    /// Waits for the last responses. Clients end by themselves.
-    async fn wait_for_responses(&mut self) {
-        join_all(self.clients.drain(..)).await;
-    }
+    over: AtomicBool,
+    /// Shared because histograms are large, and one thread runs the clients.
+    measurements: Mutex<Measurements>,
 }
 
 /// Schedule of one client in an open loop. All clients take turns.
@@ -138,34 +115,24 @@ impl Schedule {
     }
 }
 
-struct Client<T> {
-    plan: Arc<Plan>,
-    target: T,
-    measurements: Arc<Mutex<Measurements>>,
-    start: Instant,
-    over: Arc<AtomicBool>,
-}
-
-impl<T: Target> Client<T> {
-    async fn run(mut self, mut schedule: Option<Schedule>) {
-        let counted_from = self.start + self.plan.warmup;
-        let end = counted_from + self.plan.measured;
+impl Run {
+    async fn client(self: Arc<Self>, mut target: impl Target, mut schedule: Option<Schedule>) {
         loop {
             let begun = match &mut schedule {
-                Some(schedule) if schedule.next >= end => break,
+                Some(schedule) if schedule.next >= self.end => break,
                 Some(schedule) => schedule.wait().await,
                 None => Instant::now(),
             };
-            if begun >= end || self.over.load(Ordering::Relaxed) {
+            if begun >= self.end || self.over.load(Ordering::Relaxed) {
                 break;
             }
-            self.request(begun, begun >= counted_from).await;
+            self.request(&mut target, begun, begun >= self.counted_from).await;
         }
     }
 
-    async fn request(&mut self, begun: Instant, counted: bool) {
+    async fn request(&self, target: &mut impl Target, begun: Instant, counted: bool) {
         if let Some(tenants) = self.plan.switched_tenants {
-            self.target.set_tenant(fastrand::usize(..tenants as usize));
+            target.set_tenant(fastrand::usize(..tenants as usize));
         }
         let key = fastrand::u32(..self.plan.keys);
         let is_read = match self.plan.mode {
@@ -174,9 +141,9 @@ impl<T: Target> Client<T> {
             Mode::Mixed => fastrand::u8(..100) < self.plan.read_percent,
         };
         let result = if is_read {
-            self.target.read(key).await
+            target.read(key).await
         } else {
-            self.target.write(key, self.plan.values.take()).await
+            target.write(key, self.plan.values.take()).await
         };
         match result {
             Ok(()) if counted => {
