@@ -1,7 +1,8 @@
 //! Reads scrolls from phext text, lines of JSON or other files.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::iter;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use ranch_proto::phext::{
     Checksum, DEFAULT_PHEXT, PhextReader, PhextWriter, SCROLL_BYTES_MAX, find_delimiter,
 };
 
-use super::folder::{FolderFile, TextFolder};
+use super::folder::TextFolder;
 use super::{ImportError, Totals};
 use crate::account::secrets;
 use crate::account::secrets::SecretError;
@@ -262,21 +263,93 @@ impl Source {
     }
 
     /// Iterates over the scrolls in the order of the file. Ends at the first error.
-    pub fn scrolls(&self) -> Result<ScrollIter<'_>, CliError> {
-        let input = || self.input.open().map_err(|error| self.read_error(error));
-        let texts = match &self.form {
-            SourceFormat::Phext => TextIter::Phext(PhextTexts {
-                input: input()?,
-                reader: Some(PhextReader::new()),
-                buffer: vec![0; PIECE],
-                unread: 0..0,
-            }),
-            SourceFormat::Lines => TextIter::Lines(BufReader::with_capacity(PIECE, input()?), 0),
-            SourceFormat::Text(at) => TextIter::One(Some((at.clone(), input()?))),
-            SourceFormat::Folder(folder) => TextIter::Folder(folder.files.iter()),
-        };
-        let phext = self.phext.as_deref().unwrap_or(DEFAULT_PHEXT).into();
-        Ok(ScrollIter { source: self, phext, texts, ended: false })
+    pub fn scrolls(&self) -> Result<impl Iterator<Item = Result<Scroll, CliError>>, CliError> {
+        let mut rest = Some(self.unchecked_scrolls()?);
+        Ok(iter::from_fn(move || {
+            let next = rest.as_mut()?.next()?.and_then(|scroll| self.checked(scroll));
+            if next.is_err() {
+                rest = None;
+            }
+            Some(next)
+        }))
+    }
+
+    fn unchecked_scrolls(&self) -> Result<Scrolls<'_>, CliError> {
+        let open = || self.input.open().map_err(|error| self.read_error(error));
+        let phext: Arc<str> = self.phext.as_deref().unwrap_or(DEFAULT_PHEXT).into();
+        match &self.form {
+            SourceFormat::Phext => {
+                let mut input = BufReader::with_capacity(PIECE, open()?);
+                let mut reader = Some(PhextReader::new());
+                let next = move || self.next_text(&mut input, &mut reader, &phext).transpose();
+                Ok(Box::new(iter::from_fn(next)))
+            }
+            SourceFormat::Lines => {
+                let (mut input, mut number) = (BufReader::with_capacity(PIECE, open()?), 0);
+                let next = move || self.next_line(&mut input, &mut number, &phext).transpose();
+                Ok(Box::new(iter::from_fn(next)))
+            }
+            SourceFormat::Text(at) => {
+                let payload = payload_of(open()?, at, self)?;
+                let scroll = payload.map(|payload| Scroll { phext, at: at.clone(), payload });
+                Ok(Box::new(scroll.into_iter().map(Ok)))
+            }
+            SourceFormat::Folder(folder) => Ok(Box::new(folder.files.iter().map(move |file| {
+                let (phext, at) = (Arc::clone(&phext), file.at.clone());
+                file.payload().map(|payload| Scroll { phext, at, payload })
+            }))),
+        }
+    }
+
+    /// The next scroll of phext text. `reader` is `None` when everything has been read.
+    fn next_text(
+        &self,
+        input: &mut impl BufRead,
+        reader: &mut Option<PhextReader>,
+        phext: &Arc<str>,
+    ) -> Result<Option<Scroll>, CliError> {
+        let mut found = None;
+        while found.is_none() && reader.is_some() {
+            let mut piece = input.fill_buf().map_err(|error| self.read_error(error))?;
+            let length = piece.len();
+            let read = match reader.as_mut() {
+                Some(reader) if length > 0 => reader.read(&mut piece),
+                _ => reader.take().map_or(Ok(None), PhextReader::finish),
+            };
+            let used = length - piece.len();
+            input.consume(used);
+            found =
+                read.map_err(|source| ImportError::NotPhext { name: self.name.clone(), source })?;
+        }
+        Ok(found.map(|(at, text)| Scroll {
+            phext: Arc::clone(phext),
+            at: Coordinate::Numeric(at),
+            payload: Payload::of_bytes(text),
+        }))
+    }
+
+    /// The next scroll of JSON Lines. `number` is that of the last line.
+    fn next_line(
+        &self,
+        input: &mut impl BufRead,
+        number: &mut usize,
+        phext: &Arc<str>,
+    ) -> Result<Option<Scroll>, CliError> {
+        while let Some((line, file)) = jsonl::read_line(input).map_err(|it| self.read_error(it))? {
+            *number += 1;
+            if line.trim_ascii().is_empty() {
+                continue;
+            }
+            let line: Line = serde_json::from_slice(&line).map_err(|error| {
+                let error = error.to_string().replace(" line 1 column", " column");
+                self.not_lines(format!("line {number}: {error}"))
+            })?;
+            // An empty text means that there is no scroll.
+            if line.text.as_deref() != Some("") || line.base64.is_some() {
+                return scroll_of(line, file, Arc::clone(phext), self).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// Fails if a scroll contains a secret.
@@ -311,78 +384,7 @@ impl Source {
     }
 }
 
-/// Iterator over the scrolls of a source.
-pub struct ScrollIter<'a> {
-    source: &'a Source,
-    phext: Arc<str>,
-    texts: TextIter<'a>,
-    ended: bool,
-}
-
-enum TextIter<'a> {
-    Phext(PhextTexts),
-    /// With the number of the last line.
-    Lines(BufReader<FileRange>, usize),
-    One(Option<(Coordinate, FileRange)>),
-    Folder(std::slice::Iter<'a, FolderFile>),
-}
-
-impl ScrollIter<'_> {
-    fn advance(&mut self) -> Result<Option<Scroll>, CliError> {
-        let phext = Arc::clone(&self.phext);
-        match &mut self.texts {
-            TextIter::Phext(texts) => {
-                let next = texts.advance(self.source)?;
-                let scroll = |(at, text)| Scroll {
-                    phext,
-                    at: Coordinate::Numeric(at),
-                    payload: Payload::of_bytes(text),
-                };
-                Ok(next.map(scroll))
-            }
-            TextIter::Lines(lines, number) => {
-                let read_error = |error| self.source.read_error(error);
-                while let Some((line, file)) = jsonl::read_line(lines).map_err(read_error)? {
-                    *number += 1;
-                    if line.trim_ascii().is_empty() {
-                        continue;
-                    }
-                    let line: Line = serde_json::from_slice(&line).map_err(|error| {
-                        let error = error.to_string().replace(" line 1 column", " column");
-                        self.source.not_lines(format!("line {number}: {error}"))
-                    })?;
-                    // An empty text means that there is no scroll.
-                    if line.text.as_deref() != Some("") || line.base64.is_some() {
-                        return scroll_of(line, file, phext, self.source).map(Some);
-                    }
-                }
-                Ok(None)
-            }
-            TextIter::One(one) => {
-                let Some((at, input)) = one.take() else { return Ok(None) };
-                let payload = payload_of(input, &at, self.source)?;
-                Ok(payload.map(|payload| Scroll { phext, at, payload }))
-            }
-            TextIter::Folder(files) => {
-                let Some(file) = files.next() else { return Ok(None) };
-                Ok(Some(Scroll { phext, at: file.at.clone(), payload: file.payload()? }))
-            }
-        }
-    }
-}
-
-impl Iterator for ScrollIter<'_> {
-    type Item = Result<Scroll, CliError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.ended {
-            return None;
-        }
-        let next = self.advance().transpose().map(|scroll| self.source.checked(scroll?));
-        self.ended = !matches!(next, Some(Ok(_)));
-        next
-    }
-}
+type Scrolls<'a> = Box<dyn Iterator<Item = Result<Scroll, CliError>> + 'a>;
 
 /// `file` has the bytes of a long line.
 fn scroll_of(
@@ -451,36 +453,6 @@ fn payload_of(
         }
     };
     Ok(Some(Payload::new(contents, attributes)))
-}
-
-struct PhextTexts {
-    input: FileRange,
-    /// `None` when everything has been read.
-    reader: Option<PhextReader>,
-    buffer: Vec<u8>,
-    unread: std::ops::Range<usize>,
-}
-
-impl PhextTexts {
-    fn advance(&mut self, source: &Source) -> Result<Option<([u32; 9], String)>, CliError> {
-        let not_phext = |fault| ImportError::NotPhext { name: source.name.clone(), source: fault };
-        while let Some(reader) = &mut self.reader {
-            let mut piece = &self.buffer[self.unread.clone()];
-            let scroll = reader.read(&mut piece).map_err(not_phext)?;
-            self.unread.start = self.unread.end - piece.len();
-            if scroll.is_some() {
-                return Ok(scroll);
-            }
-            let read = self.input.read(&mut self.buffer);
-            self.unread = 0..read.map_err(|error| source.read_error(error))?;
-            if self.unread.is_empty()
-                && let Some(reader) = self.reader.take()
-            {
-                return Ok(reader.finish().map_err(not_phext)?);
-            }
-        }
-        Ok(None)
-    }
 }
 
 #[cfg(test)]
