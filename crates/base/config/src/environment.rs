@@ -23,59 +23,44 @@ impl Config {
         self,
         lookup: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, ConfigError> {
-        let Self {
-            cluster,
-            storage,
-            placement,
-            router,
-            oauth,
-            limits,
-            embeddings,
-            tls,
-            log,
-            nodes,
-            own_address,
-            key_dir,
-        } = self;
-        let overrides = Overrides { lookup };
         Ok(Self {
-            own_address,
-            key_dir,
-            cluster: overrides.apply("CLUSTER", ClusterConfig::KEYS, cluster)?,
-            storage: overrides.apply("STORAGE", StorageConfig::KEYS, storage)?,
-            placement: overrides.apply("PLACEMENT", PlacementConfig::KEYS, placement)?,
-            router: overrides.apply("ROUTER", RouterConfig::KEYS, router)?,
-            oauth: overrides.apply("OAUTH", OauthConfig::KEYS, oauth)?,
-            limits: overrides.apply("LIMITS", LimitsConfig::KEYS, limits)?,
-            embeddings: overrides.apply("EMBEDDINGS", EmbeddingsConfig::KEYS, embeddings)?,
-            tls: overrides.apply("TLS", TlsConfig::KEYS, tls)?,
-            log: overrides.apply("LOG", LogConfig::KEYS, log)?,
-            nodes: nodes
+            own_address: self.own_address,
+            key_dir: self.key_dir,
+            cluster: apply(lookup, "CLUSTER", ClusterConfig::KEYS, self.cluster)?,
+            storage: apply(lookup, "STORAGE", StorageConfig::KEYS, self.storage)?,
+            placement: apply(lookup, "PLACEMENT", PlacementConfig::KEYS, self.placement)?,
+            router: apply(lookup, "ROUTER", RouterConfig::KEYS, self.router)?,
+            oauth: apply(lookup, "OAUTH", OauthConfig::KEYS, self.oauth)?,
+            limits: apply(lookup, "LIMITS", LimitsConfig::KEYS, self.limits)?,
+            embeddings: apply(lookup, "EMBEDDINGS", EmbeddingsConfig::KEYS, self.embeddings)?,
+            tls: apply(lookup, "TLS", TlsConfig::KEYS, self.tls)?,
+            log: apply(lookup, "LOG", LogConfig::KEYS, self.log)?,
+            nodes: self
+                .nodes
                 .into_iter()
-                .map(|node| overrides.apply(&format!("NODE_{}", node.id), NodeConfig::KEYS, node))
+                .map(|node| apply(lookup, &format!("NODE_{}", node.id), NodeConfig::KEYS, node))
                 .collect::<Result<_, _>>()?,
         })
     }
 }
 
-struct Overrides<'a> {
-    lookup: &'a dyn Fn(&str) -> Option<String>,
-}
-
-impl Overrides<'_> {
-    /// Sets each key of a section whose variable exists.
-    fn apply<T>(&self, prefix: &str, keys: &[&str], mut section: T) -> Result<T, ConfigError>
-    where
-        T: Serialize + DeserializeOwned,
-    {
-        for key in keys {
-            let variable = format!("RANCH_{prefix}_{}", key.to_uppercase());
-            let Some(value) = (self.lookup)(&variable) else { continue };
-            section = with_key(section, key, &value)
-                .map_err(|detail| ConfigError::Environment { variable, value, detail })?;
-        }
-        Ok(section)
+/// Sets each key of a section whose variable exists.
+fn apply<T: Serialize + DeserializeOwned>(
+    lookup: &dyn Fn(&str) -> Option<String>,
+    prefix: &str,
+    keys: &[&str],
+    mut section: T,
+) -> Result<T, ConfigError> {
+    for key in keys {
+        let variable = format!("RANCH_{prefix}_{}", key.to_uppercase());
+        let Some(value) = lookup(&variable) else { continue };
+        section = with_key(section, key, &value).map_err(|detail| ConfigError::Environment {
+            variable,
+            value,
+            detail,
+        })?;
     }
+    Ok(section)
 }
 
 /// Sets one key of a section from text. The type of the current value determines how the text is
