@@ -6,9 +6,8 @@ use std::io::{self, IsTerminal};
 use clap::{Args, ValueEnum};
 use ranch_api::meaning::Meaning;
 use ranch_api::search::{Hit, SearchPage};
-use ranch_connection::options::{ClientArgs, UrlArgs, parse_secret};
+use ranch_connection::options::ClientArgs;
 use ranch_proto::Pattern;
-use ranch_proto::api_key::Secret;
 use ranch_terminal::{notice, text};
 
 use super::scroll::{check_phext, phext_client};
@@ -28,6 +27,7 @@ const PLAIN: &str = "\x1b[0m";
 
 /// Arguments of `ranch search`.
 #[derive(Debug, Args)]
+#[command(mut_arg("phext", |phext| phext.help("Phext name [default: all phexts]")))]
 #[command(after_help = "Examples:
   ranch search new leader                  scrolls with both words in their text or title
   ranch search --any 'who is the leader?'  scrolls with any of the words, best first
@@ -72,13 +72,7 @@ pub struct SearchArgs {
     #[arg(long, value_name = "N", default_value_t = 20)]
     limit: u64,
     #[command(flatten)]
-    url: UrlArgs,
-    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
-    #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
-    key: Option<Secret>,
-    /// Phext name [default: all phexts].
-    #[arg(long, value_name = "NAME")]
-    phext: Option<String>,
+    client: ClientArgs,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -95,8 +89,7 @@ enum Order {
 
 /// Prints scrolls whose texts or titles match, page by page.
 pub async fn run(args: SearchArgs) -> Result<(), CliError> {
-    let SearchArgs { url, key, phext, .. } = args;
-    let client = phext_client(ClientArgs { url, key, phext })?;
+    let client = phext_client(args.client)?;
     let query = args.query.join(" ");
     let pattern = args.pattern.map(|pattern| pattern.to_string());
     let order = match args.order {

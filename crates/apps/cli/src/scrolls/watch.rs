@@ -3,11 +3,10 @@
 use clap::Args;
 use ranch_api::Cursor;
 use ranch_api::changes::{Bookmark, Change, ChangeOp};
-use ranch_connection::options::{ClientArgs, UrlArgs, parse_secret};
+use ranch_connection::options::ClientArgs;
 use ranch_http_client::api::PhextClient;
 use ranch_http_client::{HEARTBEAT_INTERVAL, Reconnects};
 use ranch_proto::Pattern;
-use ranch_proto::api_key::Secret;
 
 use super::scroll::phext_client;
 use crate::error::CliError;
@@ -18,6 +17,7 @@ const WHAT: &str = "watching for changes";
 
 /// Arguments of `ranch watch`.
 #[derive(Debug, Args)]
+#[command(mut_arg("phext", |phext| phext.help("Phext name [default: all phexts]")))]
 #[command(after_help = "Examples:
   ranch watch                          all changes from now on
   ranch watch notes/ --phext journal   changes below a path
@@ -43,19 +43,12 @@ pub struct WatchArgs {
     #[arg(long, requires = "json")]
     texts: bool,
     #[command(flatten)]
-    url: UrlArgs,
-    /// Tenant API key [default: the context's key, or the demo tenant's key under `ranch up`].
-    #[arg(long, env = "RANCH_KEY", hide_env_values = true, value_parser = parse_secret)]
-    key: Option<Secret>,
-    /// Phext name [default: all phexts].
-    #[arg(long, value_name = "NAME")]
-    phext: Option<String>,
+    client: ClientArgs,
 }
 
 /// Prints changes as they happen. Continues after interruptions.
 pub async fn run(args: WatchArgs) -> Result<(), CliError> {
-    let WatchArgs { url, key, phext, .. } = args;
-    let mut client = phext_client(ClientArgs { url, key, phext })?;
+    let mut client = phext_client(args.client)?;
     let http = client.http.held_for(HEARTBEAT_INTERVAL);
     client.http = http.clone();
     let pattern = args.pattern.to_string();
