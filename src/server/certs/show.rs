@@ -41,14 +41,13 @@ pub fn run(config: &Config, certs: &CertFiles) -> Result<(), CliError> {
             .iter()
             .flat_map(|subject| subject_rows(config, certs, subject)),
     );
-    let head = ["FILE", "FOR", "EXPIRES", "DAYS LEFT", "ID", "NAMES"].map(str::to_owned).to_vec();
+    let head = ["FILE", "FOR", "EXPIRES", "DAYS LEFT", "ID", "NAMES"];
     let rows = lines.iter().map(|line| {
         let days = line.days_left.to_string();
         let (file, whose) = (line.file.clone(), line.whose.clone());
         vec![file, whose, line.expires.clone(), days, line.id.clone(), line.names.join(" ")]
     });
-    let table: Vec<_> = std::iter::once(head).chain(rows).collect();
-    let mut text = text::table(&table);
+    let mut text = text::headed_table(&head, rows);
     for (line, problem) in
         lines.iter().flat_map(|line| line.problems.iter().map(move |p| (line, p)))
     {

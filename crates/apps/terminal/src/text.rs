@@ -54,6 +54,12 @@ fn quoted_for_windows(word: &str) -> String {
     format!("'{}'", quotes.iter().fold(word.to_owned(), |word, it| word.replace(it, &it.repeat(2))))
 }
 
+/// Formats rows as aligned columns below a heading.
+pub fn headed_table(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let heading = heading.iter().copied().map(str::to_owned).collect();
+    table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+}
+
 /// Formats rows as aligned columns.
 pub fn table(rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<_>> =

@@ -115,11 +115,11 @@ fn keep_local_pids(json: &mut Value, is_local: impl Fn(&str) -> bool) {
 
 fn text(response: &ClusterResponse) -> String {
     let cluster = &response.cluster;
-    let mut nodes = text::table(&node_rows(response));
+    let mut nodes = node_table(response);
     if !cluster.routers.is_empty() {
-        nodes = [nodes, text::table(&router_rows(&cluster.routers))].join("\n");
+        nodes = [nodes, router_table(&cluster.routers)].join("\n");
     }
-    let shards = text::table(&shard_rows(response));
+    let shards = shard_table(response);
     let count = response.count_tenants(None);
     let version = cluster.cluster_version;
     let tenants = format!("cluster version {version}\n{}\n", counted(count, "tenant"));
@@ -169,7 +169,7 @@ fn tasks_text(tasks: &[Task]) -> String {
         vec![node, task.name.clone(), runs, or_dash(run), or_dash(error)]
     };
     let heading = ["NODE", "TASK", "RUNS", "LAST RUN", "LAST ERROR"];
-    text::table(&with_heading(&heading, tasks.iter().map(row)))
+    text::headed_table(&heading, tasks.iter().map(row))
 }
 
 /// The warnings and then the problems. The findings of each check are followed by its remedy.
@@ -187,7 +187,7 @@ fn findings_text(cluster: &Cluster) -> String {
     findings.chunk_by(|a, b| a.code == b.code).map(of_check).collect()
 }
 
-fn node_rows(ClusterResponse { cluster, .. }: &ClusterResponse) -> Vec<Vec<String>> {
+fn node_table(ClusterResponse { cluster, .. }: &ClusterResponse) -> String {
     let heading = ["NODE", "NAME", "ADDRESS", "PID", "STATE", "VERSION", "LEADS"];
     let row = |node: &Node| {
         let leads = cluster.shards.iter().filter(|shard| shard.leader == Some(node.id)).count();
@@ -201,18 +201,18 @@ fn node_rows(ClusterResponse { cluster, .. }: &ClusterResponse) -> Vec<Vec<Strin
             leads.to_string(),
         ]
     };
-    with_heading(&heading, cluster.nodes.iter().map(row))
+    text::headed_table(&heading, cluster.nodes.iter().map(row))
 }
 
-fn router_rows(routers: &[Router]) -> Vec<Vec<String>> {
+fn router_table(routers: &[Router]) -> String {
     let row = |router: &Router| {
         let (certificate, port) = (or_dash(router.certificate.as_ref()), or_dash(router.port));
         vec![router.host.clone(), router.build(), certificate, port]
     };
-    with_heading(&["ROUTER", "VERSION", "CERTIFICATE", "PORT"], routers.iter().map(row))
+    text::headed_table(&["ROUTER", "VERSION", "CERTIFICATE", "PORT"], routers.iter().map(row))
 }
 
-fn shard_rows(response: &ClusterResponse) -> Vec<Vec<String>> {
+fn shard_table(response: &ClusterResponse) -> String {
     let cluster = &response.cluster;
     let name_of = |id: u32| {
         let node = cluster.nodes.iter().find(|node| node.id == id);
@@ -233,7 +233,7 @@ fn shard_rows(response: &ClusterResponse) -> Vec<Vec<String>> {
         ]
     };
     let heading = ["SHARD", "LEADER", "REPLICAS", "TERM", "LAG", "TENANTS", "BACKLOG"];
-    with_heading(&heading, cluster.shards.iter().map(row))
+    text::headed_table(&heading, cluster.shards.iter().map(row))
 }
 
 /// The unapplied entries of each replica, in the order of the column of replicas.
@@ -326,11 +326,6 @@ fn period(seconds: u64) -> String {
 fn prefixed(word: &str, sentences: &[String]) -> String {
     let lines = sentences.iter().map(|sentence| format!("{word}: {sentence}\n"));
     lines.collect::<Vec<_>>().concat()
-}
-
-fn with_heading(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Vec<Vec<String>> {
-    let heading = heading.iter().map(|cell| (*cell).to_owned()).collect();
-    std::iter::once(heading).chain(rows).collect()
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {

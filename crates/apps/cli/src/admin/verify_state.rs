@@ -68,10 +68,9 @@ fn groups(response: &VerifyResponse) -> impl Iterator<Item = &VerifiedShard> {
 
 /// A table with a row for each group, then all errors and differences.
 fn text(response: &VerifyResponse) -> String {
-    let heading = ["SHARD", "VERDICT", "ENTRY", "HASH", "REPLICAS"].map(str::to_owned).to_vec();
-    let rows = std::iter::once(heading).chain(groups(response).map(row)).collect::<Vec<_>>();
+    let heading = ["SHARD", "VERDICT", "ENTRY", "HASH", "REPLICAS"];
     let differences: Vec<_> = groups(response).flat_map(differences).collect();
-    [text::table(&rows), differences.concat()].concat()
+    [text::headed_table(&heading, groups(response).map(row)), differences.concat()].concat()
 }
 
 fn name(group: &VerifiedShard) -> String {

@@ -162,9 +162,8 @@ impl Report {
         );
         let heading =
             ["", "COUNT", "PER S", "MEAN", "P50", "P90", "P95", "P99", "P99.9", "MAX (ms)"];
-        let heading = heading.map(str::to_owned).to_vec();
         let rows = self.operations.iter().map(|(kind, times)| times.row(kind));
-        let table = text::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
+        let table = text::headed_table(&heading, rows);
         let failures = self.failures.iter();
         let mut failures: Vec<_> =
             failures.map(|(why, count)| format!("FAILED {count} x {why}")).collect();

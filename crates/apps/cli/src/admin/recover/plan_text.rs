@@ -42,7 +42,7 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
         let heading = ["SHARD", "CONTINUES FROM", "LOST SINCE", "TENANTS"];
         paragraphs.push(format!(
             "These tenants may have lost writes:\n{}",
-            table(&heading, kept.into_iter().map(row))
+            text::headed_table(&heading, kept.into_iter().map(row))
         ));
     }
     if !moved.is_empty() {
@@ -56,7 +56,7 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
         paragraphs.push(format!(
             "These tenants have no replica left. They continue empty and need a backup \
              (`ranch restore --tenant ID --in-place`):\n{}",
-            table(&["SHARD", "TENANTS"], empty.into_iter().map(row))
+            text::headed_table(&["SHARD", "TENANTS"], empty.into_iter().map(row))
         ));
     }
     if plan.shards.iter().any(|shard| !shard.tenants.is_empty()) {
@@ -70,11 +70,6 @@ pub(super) fn render(plan: &RecoverResponse) -> String {
         format!("The cluster version becomes {version}. Older binaries cannot run nodes then.\n")
     }));
     paragraphs.join("\n") + "\n"
-}
-
-fn table(heading: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let heading = heading.iter().copied().map(str::to_owned).collect();
-    text::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
 fn tenants(shard: &RestartedGroup) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ranch_api::admin::{Node, RoundTrip};
 use ranch_terminal::text;
 
-use super::{or_dash, with_heading};
+use super::or_dash;
 use crate::output::human_ms;
 
 /// Nodes with a shorter round trip count as being at one site.
@@ -28,7 +28,7 @@ pub(super) fn text(nodes: &[Node]) -> String {
         let cells = nodes.iter().map(|to| or_dash(from.round_trip_to(to.id).map(cell)));
         std::iter::once(from.name.clone()).chain(cells).collect()
     };
-    text::table(&with_heading(&heading, nodes.iter().map(row))) + "\n"
+    text::headed_table(&heading, nodes.iter().map(row)) + "\n"
 }
 
 fn cell(RoundTrip { min_us, high_us, .. }: RoundTrip) -> String {
