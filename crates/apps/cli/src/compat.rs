@@ -1,6 +1,5 @@
-//! Reads the exported folders of earlier releases, and completes the responses of their clusters.
+//! Reads the exported folders of earlier releases.
 
-use ranch_api::keys::{EndedKey, Key};
 use ranch_http_client::ClientError;
 use ranch_http_client::api::PhextClient;
 use ranch_platform::text_file;
@@ -47,14 +46,4 @@ pub async fn describes_without_source(
         contents.is_some_and(|it| record.is_unchanged(&file.at, &it))
     };
     Ok(files.iter().any(is_unchanged) && !scrolls.entries(None, None).await?.results.is_empty())
-}
-
-/// The keys that a revocation ends. Below cluster version 9, its response names none.
-pub fn descendants(keys: &[Key], id: &str) -> Vec<EndedKey> {
-    let mut all = Vec::new();
-    for child in keys.iter().filter(|key| key.parent.as_deref() == Some(id)) {
-        all.push(EndedKey { key_id: child.key_id.clone(), label: child.label.clone() });
-        all.extend(descendants(keys, &child.key_id));
-    }
-    all
 }

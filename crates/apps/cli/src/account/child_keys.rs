@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::admin::tenant::keys::{key_table, name_keys};
 use crate::admin::tenant::scope;
 use crate::error::{CliError, CommandError};
-use crate::{compat, output, time};
+use crate::{output, time};
 
 const KEYS: &str = "/api/v2/keys";
 
@@ -166,10 +166,7 @@ async fn revoke(args: RevokeArgs) -> Result<(), CliError> {
         _ => return Err(KeyError::Ambiguous { ids: ids.join(", ") }.into()),
     };
     let call = Call::delete(format!("{KEYS}/{}", percent_encode(id)), format!("revoking {id}"));
-    let mut revoked: RevokedKey = http.ask_json(&call).await?;
-    if revoked.descendants.is_empty() {
-        revoked.descendants = compat::descendants(&keys, id);
-    }
+    let revoked: RevokedKey = http.ask_json(&call).await?;
     let text = match &revoked.descendants[..] {
         [] => format!("revoked {id}"),
         ended => format!("revoked {id} and its descendants {}", name_keys(ended)),

@@ -151,8 +151,7 @@ impl Follower<'_> {
                 Err(error) => return self.fail(error).await,
             },
         };
-        // Without an id, only a further request takes a step: the operation is waiting, or the
-        // cluster version is below 6.
+        // Without an id, only a further request takes a step: the operation is waiting.
         if let Some(id) = &report.id {
             report = self.client.cancel_operation(id).await?.report;
         }
