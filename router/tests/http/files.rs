@@ -312,11 +312,24 @@ async fn agents_see_pictures() {
     let resource = ask("resources/read", json!({"uri": "ranch://index/a/p.pdf"})).await;
     assert_eq!(resource["result"]["contents"][0]["blob"], picture["data"]);
     for (name, arguments) in [
+        ("write_scroll", json!({"coordinate": "a/p.png", "text": "x"})),
         ("append_scroll", json!({"coordinate": "a/p.png", "text": "x"})),
         ("edit_scroll", json!({"coordinate": "a/p.png", "old_text": "PNG", "new_text": "x"})),
     ] {
         let refused = tool(name, arguments).await;
         assert!(refused["isError"] == true && refused.to_string().contains("is a file"));
     }
+    assert_eq!(get(&will, "files/a/p.png").await.body, PNG);
+    let chosen = json!({"coordinate": "a/p.png", "text": "x", "if_revision": 1});
+    assert_eq!(tool("write_scroll", chosen).await["isError"], false);
+
+    // A repeat gets its first answer, even if a file has replaced the text.
+    let keyed = will.with("idempotency-key", "k");
+    let write =
+        json!({"name": "write_scroll", "arguments": {"coordinate": "a/p.png", "text": "y"}});
+    let first = crate::mcp::ask(&keyed, "tools/call", write.clone()).await.json();
+    assert_eq!(first["result"]["isError"], false);
+    put(&will, "a/p.png", PNG).await;
+    assert_eq!(crate::mcp::ask(&keyed, "tools/call", write).await.json(), first);
     assert_eq!(get(&will, "files/a/p.png").await.body, PNG);
 }

@@ -270,11 +270,16 @@ impl Call<'_> {
             _ => false,
         };
         let writes_file = matches!(verb, Verb::Write(content, _) if content.is_file());
+        let spares_file = self.op.api == Api::Mcp
+            && matches!(verb, Verb::Write(..))
+            && given > 0
+            && condition.is_empty()
+            && old.is_some_and(|it| it.is_file() && it.size() > 0);
         let reasons = [
             (400, writes_file && place.address.numbers().is_some()),
             (409, is_allowed && old.is_some_and(needs_text)),
             (403, !is_allowed),
-            (412, is_allowed && !holds(condition, revision)),
+            (412, is_allowed && (spares_file || !holds(condition, revision))),
             (413, is_too_large(change.map_or(given, Change::size))),
             (507, checks_quota && change.is_some_and(exceeds_quota)),
         ];

@@ -1,5 +1,5 @@
-//! The tools that write. Each write is one command, with the condition that the agent gives, if
-//! any.
+//! The tools that write. Each write takes effect in one command, with the condition that the agent
+//! gives, if any. A text replaces a file only if the agent gives that file's revision.
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -18,7 +18,7 @@ use crate::http::SMALL_BYTES;
 use crate::notes::expiry::{self, Lifetime};
 use crate::notes::history;
 use crate::notes::merge::{self, Written};
-use crate::notes::preconditions::Alternatives;
+use crate::notes::preconditions::{Alternatives, NO_REVISION};
 use crate::notes::scrolls::{self, ScrollAddress};
 use crate::notes::source::{Source, reading_bytes};
 
@@ -29,6 +29,8 @@ const DELETED_FOR_GOOD: &str =
     "The empty text has deleted the scroll. The history has not kept it, so this cannot be undone.";
 const MERGED: &str = "The scroll also has changes by others. Read it before you replace it again.";
 const NOTHING_DELETED: &str = "Nothing was deleted: there is no scroll at this coordinate.";
+/// Maximum conditional attempts of a write for which the agent has given no condition.
+const CONDITIONAL_ATTEMPTS_MAX: u32 = 3;
 
 /// Arguments of `write_scroll`.
 #[derive(Deserialize)]
@@ -98,9 +100,37 @@ pub async fn write_scroll(
             let detail = "`merge` needs the `if_revision` that you have read".to_owned();
             return Err(ToolError::Arguments { detail });
         }
+        (_, None) if kind == Kind::Write && !address.coordinate.is_numeric() => {
+            Box::pin(write_unless_file(call, caller, op)).await
+        }
         _ => apply(call, caller, op, None).await,
     };
     respond(call, caller, &address, kind, outcome).await
+}
+
+/// Applies a write without a condition. A file that is not empty counts as a failed condition.
+async fn write_unless_file(call: &Call<'_>, caller: &Caller, op: Op) -> Result<Written, ApiError> {
+    // The revision that the router adds is no part of the request, because a repeat finds another.
+    let idempotency = scrolls::idempotency(call, &caller.tenant, || scrolls::content_of(&op))?;
+    let source = Source::new(call, caller)?.with_files();
+    let get = [GetScroll { phext: op.phext.clone(), coordinate: op.coordinate.clone() }];
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let found = source.many(&get, 1).await?.0.pop().flatten();
+        let if_revision = match found {
+            // The shard refuses this, unless an earlier attempt has used the idempotency key.
+            Some(file) if file.is_file() && file.length > 0 => Some(NO_REVISION),
+            // Other writers could keep a conditional write from ever succeeding.
+            _ if attempts > CONDITIONAL_ATTEMPTS_MAX => None,
+            other => Some(other.map_or(0, |text| text.revision)),
+        };
+        let op = Op { if_revision, ..op.clone() };
+        match scrolls::apply(call, caller, op, Alternatives::None, idempotency.clone()).await {
+            Err(ApiError::Changed { .. }) if if_revision.is_some_and(|it| it != NO_REVISION) => {}
+            outcome => return outcome.map(|result| Written { result, is_merged: false }),
+        }
+    }
 }
 
 pub async fn append_scroll(
