@@ -151,13 +151,40 @@ fn is_numeral(character: char) -> bool {
 /// The name of the file of which a sync has made this conflict copy, or else the name.
 #[must_use]
 pub fn original_name(name: &str) -> Cow<'_, str> {
-    let parts = name.split_once(" (conflict ");
-    let parts = parts.and_then(|(stem, rest)| Some([stem, rest.rsplit_once(')')?.1]));
-    parts.map_or(name.into(), |parts| parts.concat().into())
+    let mut original = Cow::Borrowed(name);
+    // A copy can have conflicts, too.
+    while let Some(shorter) = without_conflict_mark(&original) {
+        original = Cow::Owned(shorter);
+    }
+    original
+}
+
+/// Removes a mark such as ` (conflict 2026-01-31 1a2b3c)`, which may end with a counter.
+fn without_conflict_mark(name: &str) -> Option<String> {
+    name.match_indices(" (conflict ").find_map(|(at, start)| {
+        let (mark, rest) = name[at + start.len()..].split_once(')')?;
+        let mut words = mark.split(' ');
+        let (date, digest) = (words.next()?, words.next()?);
+        let is_date = date.len() == 10 && date.bytes().all(|it| matches!(it, b'0'..=b'9' | b'-'));
+        let is_digest = digest.len() == 6 && digest.bytes().all(|it| it.is_ascii_hexdigit());
+        (is_date && is_digest).then(|| [&name[..at], rest].concat())
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn only_the_marks_of_a_sync_are_removed() {
+        for (name, original) in [
+            ("Plan (conflict notes).md", "Plan (conflict notes).md"),
+            ("Plan (conflict notes) (conflict 2026-01-31 1a2b3c).md", "Plan (conflict notes).md"),
+            ("a (conflict 2026-01-31 1a2b3c) (conflict 2026-02-01 4d5e6f 2).md", "a.md"),
+            ("a (v1 (conflict 2026-01-31 1a2b3c).2)", "a (v1.2)"),
+        ] {
+            assert_eq!(super::original_name(name), original);
+        }
+    }
+
     #[test]
     fn a_new_version_of_unicode_adds_no_numerals() {
         assert_eq!(('\0'..=char::MAX).filter(|it| super::is_numeral(*it)).count(), 1_924);
