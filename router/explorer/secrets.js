@@ -43,10 +43,10 @@ export class Secrets {
 		const placeholder = new RegExp(this.#rules.placeholder);
 		for (const rule of this.#rules.contents) {
 			if (!name.match(rule.name ?? '') || (rule.except && name.match(rule.except))) continue;
-			for (const match of text.matchAll(new RegExp(rule.pattern, 'g'))) {
+			for (const match of text.matchAll(new RegExp(inAllEncodings(rule.pattern), 'g'))) {
 				const key = match[1];
 				if (key && placeholder.test(key)) continue;
-				if (!text.match(rule.context ?? '')) break;
+				if (!text.match(inAllEncodings(rule.context ?? ''))) break;
 				return found(rule.what, match.index + (key ? match[0].indexOf(key) : 0));
 			}
 		}
@@ -83,9 +83,23 @@ function nameOf(path) {
 	return path.slice(path.lastIndexOf('/') + 1);
 }
 
+/** Lets a pattern's characters outside ASCII match a `narrowed` text. @param {string} pattern */
+function inAllEncodings(pattern) {
+	/** @type {(bytes: number[]) => string} */
+	const escaped = bytes =>
+		bytes.map(byte => (byte ? `\\x${byte.toString(16).padStart(2, '0')}` : '')).join('');
+	return pattern.replace(/[\u0080-\uffff]/g, character => {
+		const [high, low] = [character.charCodeAt(0) >> 8, character.charCodeAt(0) & 0xff];
+		const utf8 = [...new TextEncoder().encode(character)];
+		return `(?:${escaped(utf8)}|${escaped([low, high])}|${escaped([high, low])})`;
+	});
+}
+
 /** A character for each byte, without the byte order mark and the zeros of UTF-16. @param {ArrayBuffer} content */
 function narrowed(content) {
 	const bytes = new Uint8Array(content);
-	const text = new TextDecoder('latin1').decode(bytes.includes(0) ? bytes.filter(Boolean) : bytes);
+	// A decoder for Latin-1 would give other numbers to the bytes from 0x80 to 0x9f.
+	const units = new Uint16Array(bytes.includes(0) ? bytes.filter(Boolean) : bytes);
+	const text = new TextDecoder('utf-16le').decode(units);
 	return text.replace(/^(\xef\xbb\xbf|\xff\xfe|\xfe\xff)/, '');
 }

@@ -379,6 +379,8 @@ test('secrets are recognized as by the commands', async () => {
       assert.equal(reason, found ? `contains ${found}` : '', name);
     }
   }
+  const shiftJis = Buffer.from('Email,\x83p\x83X\x83\x8f\x81[\x83h\nann,hay', 'latin1');
+  assert.match(secrets.inFile('a.csv', new Uint8Array(shiftJis).buffer), /a list of passwords/);
 });
 
 test('files are cut at the golden positions of proto/src/parts.rs', async () => {

@@ -3,6 +3,10 @@
 //!
 //! The rules are regular expressions in `router/explorer/secrets.json`. The explorer applies the
 //! same file in the browser, so a pattern must mean the same in Rust and in JavaScript.
+//!
+//! Patterns match bytes. Characters outside ASCII stand for their UTF-8 and UTF-16, and must not be
+//! in a class. The `\x` escapes repeat such words in the code pages in which Excel saves them:
+//! Shift JIS, GBK, Big5, Windows-1251 and Windows-1256.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -237,10 +241,26 @@ impl Pattern {
         self.regex.get_or_init(|| {
             let of_bytes = syntax::Config::new().unicode(false).utf8(false);
             let config = Regex::config().utf8_empty(false);
-            let regex = Regex::builder().syntax(of_bytes).configure(config).build(&self.source);
+            let source: String = self.source.chars().map(in_all_encodings).collect();
+            let regex = Regex::builder().syntax(of_bytes).configure(config).build(&source);
             regex.expect("the pattern is valid")
         })
     }
+}
+
+/// The part of a pattern that matches a character in a [narrowed] text.
+fn in_all_encodings(character: char) -> String {
+    let utf8 = character.to_string();
+    if character.is_ascii() {
+        return utf8;
+    }
+    let escaped = |bytes: Vec<u8>| {
+        let escapes = bytes.into_iter().filter(|it| *it != 0).map(|it| format!("\\x{it:02x}"));
+        escapes.collect::<Vec<_>>().concat()
+    };
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| escaped(utf8.encode_utf16().flat_map(bytes).collect());
+    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    format!("(?:{}|{little}|{big})", escaped(utf8.into_bytes()))
 }
 
 impl fmt::Display for Finding {
@@ -280,6 +300,12 @@ mod tests {
                 assert_eq!(found, expected, "{name}: {text}");
             }
         }
+    }
+
+    #[test]
+    fn a_list_of_passwords_is_recognized_in_shift_jis() {
+        let list = b"Email,\x83p\x83X\x83\x8f\x81[\x83h\nann,hay";
+        assert!(Secrets::default().in_file("a.csv", list).is_some());
     }
 
     #[test]
