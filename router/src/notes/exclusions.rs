@@ -21,8 +21,8 @@ use crate::forwarding::forward::TenantLocation;
 use crate::forwarding::{ApiError, Call};
 use crate::notes::source::Source;
 
-/// Scrolls of each rule whose new addresses are checked.
-const CHECKED_MAX: u32 = 1_000;
+/// Maximum scrolls in a page of a scan.
+const PAGE_SCROLLS: u32 = 1_000;
 /// Bytes at the start of a text that are searched for `ranch_embed`.
 const START_BYTES: usize = 16 << 10;
 /// The paths of a sync's conflict copies.
@@ -102,19 +102,18 @@ pub async fn check_transfer(
     // A conflict copy may be excluded only by its original's rule, which does not select it.
     let pattern = Pattern::parse(CONFLICT_COPIES)?.to_wire();
     let copies = schema::ScopeRule { pattern, ..<_>::default() };
+    let leaves = |source: &Coordinate| {
+        rename.target(source).is_some_and(|it| is_exposed(&source.to_key(), &it.to_key()))
+    };
     for rule in rules.into_iter().chain([copies]) {
         if !Scope::new([&rule])?.may_overlap(&range.phext, rename.pattern()) {
             continue;
         }
-        for source in sources(call, caller, &range.phext, rename.pattern(), rule).await? {
-            let key = source.to_key();
-            if !rename.target(&source).is_some_and(|it| is_exposed(&key, &it.to_key())) {
-                continue;
-            }
+        for source in sources(call, caller, &range.phext, rename.pattern(), rule, &leaves).await? {
             if named.as_ref() != Some(&source) {
                 return Err(refusal(&source, "move single scrolls that have `ranch_embed`"));
             }
-            check_single(call, caller, &range.phext, key.into()).await?;
+            check_single(call, caller, &range.phext, source.to_key().into()).await?;
         }
     }
     Ok(())
@@ -149,19 +148,21 @@ fn refusal(source: &Coordinate, remedy: &str) -> ApiError {
     ApiError::NotNow { reason }
 }
 
-/// The first scrolls that both a pattern and a rule select, whatever the caller may read.
+/// The scrolls that a pattern, a rule and `is_wanted` select, whatever the caller may read. The
+/// scan ends when it has found several, because only a single scroll may leave an exclusion.
 async fn sources(
     call: &Call<'_>,
     caller: &Caller,
     phext: &str,
     pattern: &Pattern,
     rule: schema::ScopeRule,
+    is_wanted: &(dyn Fn(&Coordinate) -> bool + Sync),
 ) -> Result<Vec<Coordinate>, ApiError> {
     let (mut found, mut after) = (Vec::new(), Bytes::new());
     loop {
         let (phext, pattern, hashes) = (phext.to_owned(), pattern.to_wire(), Some(false));
         let scan =
-            ScanScrolls { phext, pattern, after, hashes, limit: CHECKED_MAX, ..<_>::default() };
+            ScanScrolls { phext, pattern, after, hashes, limit: PAGE_SCROLLS, ..<_>::default() };
         let request = ReadRequest {
             tenant: caller.tenant.clone(),
             scope: vec![rule.clone()],
@@ -174,9 +175,10 @@ async fn sources(
             return Err(ApiError::InvalidReply);
         };
         for scroll in &page.scrolls {
-            found.push(super::pages::coordinate(scroll)?);
+            let source = super::pages::coordinate(scroll)?;
+            found.extend(is_wanted(&source).then_some(source));
         }
-        if !page.more || found.len() >= CHECKED_MAX as usize {
+        if !page.more || found.len() > 1 {
             return Ok(found);
         }
         after = page.next_after;

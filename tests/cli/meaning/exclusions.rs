@@ -102,6 +102,17 @@ async fn an_undo_takes_no_text_out_of_an_excluded_folder() {
 }
 
 #[tokio::test]
+async fn a_move_is_checked_beyond_its_first_thousand_scrolls() {
+    let farm = Farm::start(1).await;
+    farm.run("tenant set will --embeddings-exclude a/ --embeddings-exclude b/old/").await;
+    let names: Vec<_> = (0..1_000).map(|number| format!("a/old/{number}.md")).collect();
+    let notes: Vec<_> = names.iter().map(|name| (name.as_str(), HORSES)).collect();
+    farm.write(&farm.key, &notes).await;
+    farm.write(&farm.key, &[("a/z.md", DIARY)]).await;
+    assert_refused(&cli(&farm.ranch, &farm.key, ["mv", "a/", "b/"]).await, &["a/z.md is excluded"]);
+}
+
+#[tokio::test]
 async fn a_restored_tenant_keeps_its_exclusions() {
     let (farm, other) = tokio::join!(Farm::start(1), Farm::start(1));
     other.run("tenant purge will --yes").await;
