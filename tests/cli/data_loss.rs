@@ -33,6 +33,8 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
 async fn a_purge_loses_no_write_that_follows_the_archive() {
     let shell = Shell::start().await;
     shell.out("ranch tenant archive will && ranch write late oats").await;
+    shell.fails("ranch tenant archive will /dev/full", "/dev/full").await;
+    shell.out("ranch tenant archive will - | cat > /dev/null").await;
     shell.fails("ranch tenant purge will --yes", "changed since its last archive").await;
     shell.fails("ranch write later hay", "disabled").await;
     shell.out("ranch tenant archive will && ranch tenant purge will --yes").await;

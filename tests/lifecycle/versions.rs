@@ -213,8 +213,9 @@ async fn an_archive_at_the_old_version_protects_later_writes_from_a_purge() {
     let mut ranch = Ranch::prepare(BINARY, &one_node()).unwrap();
     ranch.node(1).unwrap().set_env(VERSIONS, Some(OLD));
     let key = start(&mut ranch).await;
-    let (archive, purge) =
-        (["tenant", "archive", TENANT, "-"], ["tenant", "purge", TENANT, "--yes"]);
+    let file = ranch.dir().join("saved.tar");
+    let archive = ["tenant", "archive", TENANT, file.to_str().unwrap()];
+    let purge = ["tenant", "purge", TENANT, "--yes"];
     stdout(&cli(&ranch, &key, archive).await);
     stdout(&cli(&ranch, &key, ["write", "late", "oats"]).await);
     assert!(refusal(&cli(&ranch, &key, purge).await).contains("since its last archive"));
@@ -225,7 +226,8 @@ async fn an_archive_at_the_old_version_protects_later_writes_from_a_purge() {
     node.start().unwrap();
     ranch.raise_version().await.unwrap();
     assert!(refusal(&cli(&ranch, &key, purge).await).contains("since its last archive"));
-    assert!(stdout(&cli(&ranch, &key, archive).await).contains("oats"));
+    stdout(&cli(&ranch, &key, archive).await);
+    assert!(std::fs::read_to_string(&file).unwrap().contains("oats"));
     stdout(&cli(&ranch, &key, purge).await);
 }
 

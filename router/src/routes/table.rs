@@ -307,6 +307,7 @@ syntax::routes! {
         DELETE   Writes [Current, Ignored] loss::CLEAR         => loss::clear(call, id);
     "admin/tenants/{id?}/archive"       [Waits,   Always(2 * PAGE), Never]
         GET|HEAD Reads  [Current, Ignored] archive::DOWNLOAD   => archive::archive(call, id);
+        POST     Writes [Current, Ignored] archive::CONFIRM    => archive::confirm(call, id);
 
     // Backups. An open export does not use the cluster metadata.
     ["/api/v2/"] { audience: Administrators, label: Admin, dialect: Json, preconditions: Rejected }

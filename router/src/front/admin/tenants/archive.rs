@@ -24,6 +24,7 @@ use std::pin::pin;
 use async_fn_stream::{TryStreamEmitter, try_fn_stream};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
+use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
 use ranch_proto::Coordinate;
 use ranch_proto::phext::delimiters_between;
@@ -32,8 +33,8 @@ use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
 use ranch_proto::sizes::SCROLL_MAX;
 use serde_json::Value;
 
-use super::{TENANT_ID, purge, show};
-use crate::describe::{BINARY, Description, reply};
+use super::{State, TENANT_ID, purge, show, status};
+use crate::describe::{BINARY, Description, NUMBER, json, query, reply};
 use crate::forwarding::request::spool::Spool;
 use crate::forwarding::response::output::Output;
 use crate::forwarding::{ApiError, App, Call, ForwardError};
@@ -42,6 +43,7 @@ use crate::notes::expiry;
 use crate::notes::pages::{self, Pages};
 use crate::notes::phext_text;
 use crate::notes::phexts::PhextPages;
+use crate::notes::scrolls::REVISION;
 use crate::notes::source::Source;
 
 /// Maximum bytes of a file that is assembled in memory. A larger one goes through a temporary file.
@@ -79,7 +81,19 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     if let Ok(value) = HeaderValue::from_str(&format!("attachment; filename=\"{id}.tar\"")) {
         response.headers_mut().insert(CONTENT_DISPOSITION, value);
     }
+    response.headers_mut().insert(REVISION, HeaderValue::from(revision));
     Ok(response)
+}
+
+/// Records that the client has saved the archive of a revision.
+pub async fn confirm(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
+    let expected = "the archive's X-Ranch-Revision";
+    let missing = ApiError::BadParameter { field: "revision", expected };
+    let revision = call.query.number("revision")?.ok_or(missing)?;
+    let tenant = call.app.tenant(id)?;
+    Box::pin(purge::store_revision(call.app, &tenant, revision)).await?;
+    super::audit(call, "confirm archive", id);
+    Ok(response::json(StatusCode::OK, &State { tenant_id: id, status: status(&tenant) }))
 }
 
 /// An archive that is being sent.
@@ -114,7 +128,10 @@ impl Archive {
     async fn finish(mut self, revision: u64) -> Result<(), ForwardError> {
         let named = std::mem::replace(&mut self.named, Spool::new(0));
         self.send_file(NAMED, named).await?;
-        Box::pin(purge::record_archive(&self.app, &self.tenant, revision)).await;
+        let recorded = Box::pin(purge::record_download(&self.app, &self.tenant, revision)).await;
+        if let Err(error) = recorded {
+            tracing::warn!(tenant = self.tenant.id, %error, "cannot record an archive for a purge");
+        }
         self.send(tar::END).await;
         Ok(())
     }
@@ -242,4 +259,10 @@ pub const DOWNLOAD: Description = Description::new(
     "Download all data of a tenant",
     &[TENANT_ID],
     &[reply(200, &[("application/x-tar", BINARY)], "All data, as a tar.")],
+);
+
+pub const CONFIRM: Description = Description::new(
+    "Confirm that an archive is saved, so that a purge can rely on it",
+    &[TENANT_ID, query("revision", NUMBER, "The download's `X-Ranch-Revision`. Required.")],
+    &[json::<State<'_>>(200, "Recorded.")],
 );

@@ -2,6 +2,8 @@
 //! asks the shard to delete the data and frees the id, even if this router stops.
 //!
 //! A tenant that has changed since its last archive is only disabled, unless the purge is forced.
+//! A router cannot know whether a download was saved. So a download records its revision only for a
+//! tenant without a record, where it can only add a refusal. The client confirms later archives.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,9 +55,7 @@ async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
     confirmations::confirm(call.app).await?;
     let tenant = call.app.directory().read().tenants.get(id).cloned();
     let Some(tenant) = tenant.filter(|it| !it.purging) else { return Ok(()) };
-    let (early, _) = early_archives(&call.app.directory().read());
-    let archived = tenant.archived_revision.or_else(|| early.get(&early_key(&tenant)).copied());
-    let Some(archived) = archived else { return Ok(()) };
+    let Some(archived) = archived_revision(call.app, &tenant) else { return Ok(()) };
     // The idempotency key belongs to the purge itself.
     change::set_enabled(&Call { retry_key: None, ..*call }, id, false).await?;
     tokio::time::sleep(DISABLING).await;
@@ -64,23 +64,33 @@ async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     let reason = format!(
-        "tenant {id} has changed since its last archive, so it was only disabled: run `ranch \
-         tenant archive {id}`, and purge it again. To discard the changes, add --force"
+        "tenant {id} has changed since its last archive that is known to be saved, so it was only \
+         disabled: run `ranch tenant archive {id}`, and purge it again. If you save it in another \
+         way, or to discard the changes, add --force (force=true)"
     );
     Err(ApiError::NotNow { reason })
 }
 
-/// Records the revision of a complete archive. A failure does not spoil the archive.
-pub(super) async fn record_archive(app: &App, tenant: &TenantRecord, revision: u64) {
-    if tenant.archived_revision == Some(revision) {
-        return;
-    }
-    if let Err(error) = store_revision(app, tenant, revision).await {
-        tracing::warn!(tenant = tenant.id, %error, "cannot record an archive for a later purge");
-    }
+fn archived_revision(app: &App, tenant: &TenantRecord) -> Option<u64> {
+    let directory = app.directory().read();
+    let recorded = directory.tenants.get(&tenant.id)?.archived_revision;
+    recorded.or_else(|| early_archives(&directory).0.get(&early_key(tenant)).copied())
 }
 
-async fn store_revision(
+/// Records the revision of a complete download, unless the tenant has a record already.
+pub(super) async fn record_download(
+    app: &App,
+    tenant: &TenantRecord,
+    revision: u64,
+) -> Result<(), ForwardError> {
+    if archived_revision(app, tenant).is_some() {
+        return Ok(());
+    }
+    store_revision(app, tenant, revision).await
+}
+
+/// Lets a purge proceed while the tenant is at this revision.
+pub(super) async fn store_revision(
     app: &App,
     tenant: &TenantRecord,
     revision: u64,

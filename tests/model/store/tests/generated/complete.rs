@@ -68,7 +68,7 @@ const ROUTES_NOT_GENERATED: &[(&str, &[&str])] = &[
             "DELETE admin/tenants/{}",
             "DELETE admin/tenants/{}/loss",
             "POST admin/tenants/{}/restore",
-            "GET admin/tenants/{}/archive",
+            "* admin/tenants/{}/archive",
         ],
     ),
     ("changes no tenant but through the tenants file: `router/tests/http`", &["POST reload"]),

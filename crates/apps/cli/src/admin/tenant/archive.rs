@@ -8,6 +8,7 @@ use clap::Args;
 use ranch_connection::options::{AdminArgs, local_path};
 use ranch_http_client::{Attempts, Call, Http};
 use ranch_platform::plural::counted;
+use ranch_terminal::notice;
 use serde_json::json;
 
 use super::parse_tenant_id;
@@ -70,12 +71,16 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     if let Some(extension) = file_name::other_format(&file, &["tar"]).filter(|_| to.is_file()) {
         return Err(ArchiveError::Extension { id: args.id, path: file, extension }.into());
     }
-    let has_scrolls = download_with_retries(&http, &args.id, &file, &mut to).await?;
-    if !has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
+    let (end, revision) = download_with_retries(&http, &args.id, &file, &mut to).await?;
+    if !end.has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
         return Err(ArchiveError::Empty { id: args.id, path: file }.into());
     }
-    let bytes = to.bytes();
+    let (bytes, is_file) = (to.bytes(), to.is_file());
     to.finish()?;
+    // The reader of a pipe or device may still lose the bytes.
+    if let Some(revision) = revision.filter(|_| is_file) {
+        confirm(&http, &args.id, revision).await;
+    }
     if file != Path::new("-") {
         let (id, file) = (&args.id, file.display());
         let text = format!("archived tenant {id} to {file} ({})", output::human_bytes(bytes));
@@ -87,6 +92,18 @@ pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     Ok(())
 }
 
+fn archive_path(id: &str) -> String {
+    format!("/api/v2/admin/tenants/{id}/archive")
+}
+
+/// Tells the cluster that the archive is saved. A failure does not spoil the archive.
+async fn confirm(http: &Http, id: &str, revision: u64) {
+    let call = Call::post(archive_path(id), format!("confirming the archive of tenant {id}"));
+    if let Err(error) = http.ask_bytes(&call.with("revision", revision)).await {
+        notice(&format!("the archive is saved, but a purge may not know it: {error}"));
+    }
+}
+
 /// Stores a tenant's archive in a file.
 pub async fn save(http: &Http, id: &str, file: &Path) -> Result<(), CliError> {
     let mut to = Destination::open(file)?;
@@ -94,15 +111,15 @@ pub async fn save(http: &Http, id: &str, file: &Path) -> Result<(), CliError> {
     to.finish()
 }
 
-/// Returns whether the archive has scrolls. `to` is the opened `file`.
+/// Returns what the tar has shown, and its revision if the router names it. `to` is the opened
+/// `file`.
 async fn download_with_retries(
     http: &Http,
     id: &str,
     file: &Path,
     to: &mut Destination,
-) -> Result<bool, CliError> {
-    let path = format!("/api/v2/admin/tenants/{id}/archive");
-    let call = Call::get(path, format!("archiving tenant {id}"));
+) -> Result<(TarEnd, Option<u64>), CliError> {
+    let call = Call::get(archive_path(id), format!("archiving tenant {id}"));
     let mut attempts = Attempts::new(http, &call);
     loop {
         match download(http, &call, id, to).await {
@@ -123,8 +140,10 @@ async fn download(
     call: &Call,
     id: &str,
     to: &mut Destination,
-) -> Result<bool, CliError> {
-    let mut body = http.ask_once(call).await?.into_body();
+) -> Result<(TarEnd, Option<u64>), CliError> {
+    let (head, mut body) = http.ask_once(call).await?.into_parts();
+    let revision: Option<u64> =
+        head.headers.get("x-ranch-revision").and_then(|it| it.to_str().ok()?.parse().ok());
     let mut end = TarEnd::default();
     while let Some(piece) = http.piece(&mut body, "reading the archive").await? {
         end.read(&piece);
@@ -132,7 +151,7 @@ async fn download(
     }
     let bytes = to.bytes();
     if end.is_reached() {
-        Ok(end.has_scrolls)
+        Ok((end, revision))
     } else {
         Err(ArchiveError::Cut { id: id.into(), bytes }.into())
     }
