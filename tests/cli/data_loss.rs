@@ -60,6 +60,13 @@ async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
         let copy = format!("ranch {command} | ({reader}) | tail -c 9999");
         assert!(shell.out(&copy).await.contains(&format!(r#""text":"{text}""#)), "{command}");
     }
+
+    shell.out("ranch tenant set will --history 0 && ranch write z oats --phext later").await;
+    assert!(!shell.notices("ranch tenant archive will - > /dev/null").await.contains("snapshot"));
+    let reader = "head -c 9999; ranch mv z a --phext later < /dev/null; cat";
+    let copy = format!("ranch tenant archive will - | ({reader}) > /dev/null");
+    assert!(shell.notices(&copy).await.contains("no snapshot"));
+    shell.fails("ranch tenant purge will --yes", "changed since its last archive").await;
 }
 
 #[tokio::test]

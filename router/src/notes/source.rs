@@ -2,6 +2,9 @@
 //! requested at one revision, so the text is consistent. Its memory counts towards the tenant's
 //! share.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use ranch_platform::shares::Owner;
@@ -35,8 +38,8 @@ pub struct Source {
     stale: bool,
     /// The revision as of which pages and batches are read; `None` for the present.
     at: Option<u64>,
-    /// See [`Source::snapshot`].
-    snapshot: Option<u64>,
+    /// The revision of [`Source::snapshot`], and whether any copy has read the present instead.
+    snapshot: Option<(u64, Arc<AtomicBool>)>,
     /// Whether replies may have the bytes of files.
     files: bool,
     /// See [`Source::in_series`].
@@ -78,7 +81,12 @@ impl Source {
     /// Returns a reader that reads at a revision while the history has the requested versions, and
     /// otherwise reads the present. So no write can make it fail.
     pub fn snapshot(self, revision: u64) -> Self {
-        Self { snapshot: Some(revision), ..self }
+        Self { snapshot: Some((revision, Arc::default())), ..self }
+    }
+
+    /// Whether this reader or a copy has read the present instead of its snapshot.
+    pub fn has_left_snapshot(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|(_, has_left)| has_left.load(Relaxed))
     }
 
     /// Returns a reader that also reads the bytes of files. Other readers omit files from scans for
@@ -116,9 +124,9 @@ impl Source {
         &self,
         kind: read_request::Kind,
     ) -> Result<(Option<read_reply::Kind>, Option<u64>), ForwardError> {
-        if self.snapshot.is_some() {
-            match Box::pin(self.ask_at(kind.clone(), self.snapshot)).await {
-                Err(ForwardError::HistoryDropped) => {}
+        if let Some((revision, has_left)) = &self.snapshot {
+            match Box::pin(self.ask_at(kind.clone(), Some(*revision))).await {
+                Err(ForwardError::HistoryDropped) => has_left.store(true, Relaxed),
                 answer => return answer,
             }
         }

@@ -6,10 +6,12 @@
 //! will/NAME.phext             the numeric scrolls of a phext
 //! will/named-scrolls.jsonl    {"p":…,"c":…,"text":…} a line; "media_type" and "base64" for a file
 //! will/file-1.named-scrolls.jsonl   the same for one file over 64 MiB
+//! will/NOT-A-SNAPSHOT.txt     only if a page was read from the present
 //! ```
 //!
 //! The scrolls are those of one revision, so a concurrent move loses none. A page whose versions
-//! leave the history meanwhile is read from the present.
+//! leave the history meanwhile is read from the present. The archive keeps its first revision,
+//! which the tenant has passed by then, so a purge refuses.
 //!
 //! In a tar, the size of a file precedes its contents. So each file is assembled before it is sent:
 //! in memory if it is small, otherwise in a temporary file.
@@ -51,6 +53,9 @@ const IN_MEMORY: usize = 4 << 20;
 const TAR: HeaderValue = HeaderValue::from_static("application/x-tar");
 /// The file of scrolls that phext text cannot represent.
 const NAMED: &str = "named-scrolls.jsonl";
+/// The contents of the file that marks an archive of several revisions.
+const WARNING: &str = "The history could not keep up with the changes, so this archive may lack \
+                       scrolls that were moved meanwhile. Archive the tenant again.\n";
 
 /// Streams all data of a tenant, even if it is disabled.
 pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
@@ -129,7 +134,13 @@ impl Archive {
         let named = std::mem::replace(&mut self.named, Spool::new(0));
         self.send_file(NAMED, named).await?;
         let recorded = Box::pin(purge::record_download(&self.app, &self.tenant, revision)).await;
-        if let Err(error) = recorded {
+        if self.source.has_left_snapshot() {
+            // Without a record, a purge would delete what this archive lacks.
+            recorded?;
+            let bytes = WARNING.len() as u64;
+            self.send_head("NOT-A-SNAPSHOT.txt", bytes).await?;
+            self.send([WARNING.as_bytes(), tar::padding(bytes)].concat()).await;
+        } else if let Err(error) = recorded {
             tracing::warn!(tenant = self.tenant.id, %error, "cannot record an archive for a purge");
         }
         self.send(tar::END).await;

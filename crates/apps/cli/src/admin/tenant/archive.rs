@@ -151,6 +151,13 @@ async fn download(
     }
     let bytes = to.bytes();
     if end.is_reached() {
+        if end.is_mixed {
+            notice(&format!(
+                "the history cannot keep up with the changes, so this archive is no snapshot, and \
+                 may lack scrolls that were moved meanwhile: disable tenant {id}, and archive it \
+                 again"
+            ));
+        }
         Ok((end, revision))
     } else {
         Err(ArchiveError::Cut { id: id.into(), bytes }.into())
@@ -185,6 +192,8 @@ struct TarEnd {
     zeros: u8,
     /// Whether a file of scrolls was not empty.
     has_scrolls: bool,
+    /// Whether the router has marked the archive as one of several revisions.
+    is_mixed: bool,
 }
 
 impl TarEnd {
@@ -213,7 +222,10 @@ impl TarEnd {
             let header = tar::Header::from_byte_slice(&self.block);
             let size = header.entry_size();
             let is_settings = header.path_bytes().ends_with(b"/tenant.json");
-            self.has_scrolls |= !is_settings && size.as_ref().is_ok_and(|size| *size > 0);
+            let is_mark = header.path_bytes().ends_with(b"/NOT-A-SNAPSHOT.txt");
+            self.is_mixed |= is_mark;
+            self.has_scrolls |=
+                !is_settings && !is_mark && size.as_ref().is_ok_and(|size| *size > 0);
             let size = size.ok().and_then(|size| size.checked_next_multiple_of(Self::BLOCK as u64));
             self.contents = size.unwrap_or(u64::MAX);
             self.zeros = 0;
