@@ -163,10 +163,11 @@ export class TenantPage {
 		let before;
 		const limits = () => {
 			before = this.#tenant;
+			const label = 'Force a lower quota that drops earlier versions';
 			return {
 				title: `Limits of ${id}`,
-				text: 'An empty field means no limit. A lower quota can drop earlier versions.',
-				fields: limitFields(before),
+				text: 'An empty field means no limit.',
+				fields: [...limitFields(before), {name: 'force', label, type: 'checkbox'}],
 				action: 'Save'
 			};
 		};
@@ -198,7 +199,7 @@ export class TenantPage {
 				this.#action('Set limits', limits, values => [
 					'PATCH',
 					'',
-					{json: changedLimits(values, before)}
+					{json: changedLimits(values, before), params: values.force ? {force: true} : {}}
 				]),
 				this.#action('Set home zone', homeZone, ({zone}) => [
 					'PATCH',

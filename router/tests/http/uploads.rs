@@ -64,7 +64,8 @@ async fn is_stored(client: &Client, path: &str, bytes: &[u8]) {
 }
 
 async fn configure(router: &Router, settings: &str) {
-    succeed(&router.client(ADMIN), &format!("PATCH admin/tenants/will {settings}")).await;
+    succeed(&router.client(ADMIN), &format!("PATCH admin/tenants/will?force=true {settings}"))
+        .await;
 }
 
 #[tokio::test]

@@ -310,7 +310,7 @@ pub(super) fn admin(context: &Context<'_>, admin: &Admin) -> Request {
     // A null clears a setting, so it stays in the body.
     let patch = |body: Value| Request {
         body: body.to_string().into(),
-        ..Request::new("PATCH", "admin/tenants/{}", &[id])
+        ..Request::new("PATCH", "admin/tenants/{}", &[id]).with("force", true)
     };
     match admin {
         Admin::AddKey { number, grant } => {

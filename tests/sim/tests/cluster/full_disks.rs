@@ -112,7 +112,7 @@ fn flooding_tenants_leave_others_their_room_and_history() {
         sleep(BRIEFLY).await;
         assert_eq!(findings(&mut admin, "disk_full").await.len(), NODES.len());
         assert!(history_after_deletion(&cat, 0).await > 0, "others have cost Cat her history");
-        let target = format!("/api/v2/admin/tenants/{}", bob.id);
+        let target = format!("/api/v2/admin/tenants/{}?force=true", bob.id);
         for patch in [r#"{"quota_mb": 1}"#, r#"{"enabled": false}"#] {
             let patched = admin.send(Method::PATCH, &target, &[], patch).await.unwrap();
             assert_eq!(patched.status, 200, "{}", patched.text());

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use super::input::{self, PatchField};
 use super::{State, TENANT_ID, check_home_zone, propose_for_tenant, purge, show, status};
 use crate::describe::{Description, FLAG, Parameter, json, query};
+use crate::forwarding::tenant_records::history_at_risk;
 use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 use crate::notes::exclusions;
@@ -54,7 +55,20 @@ struct Changes {
 
 /// Changes the given fields.
 pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, ApiError> {
-    let action = action(call, id, input::json(body)?);
+    let mut action = action(call, id, input::json(body)?);
+    let quota = match &action {
+        Ok(Action::PatchTenant(PatchTenant { values: Some(values), .. })) => values.quota_bytes,
+        _ => None,
+    };
+    if !call.query.flag("force")?
+        && let Some(quota) = quota
+        && let Some(risk) = history_at_risk(&call.app.forward, id, quota).await
+    {
+        let reason = format!(
+            "{risk}, so nothing was changed: check the number, or add --force (force=true)"
+        );
+        action = Err(ApiError::NotNow { reason });
+    }
     let tenant = propose_for_tenant(call, action, "change tenant", id).await?;
     let keys = call.app.directory().read().keys_of(id).count();
     Ok(response::json(StatusCode::OK, &show::tenant_info(&tenant, keys)))
@@ -185,7 +199,7 @@ const FORCE: Parameter =
 
 pub const PATCH: Description = Description::new(
     "Change the given fields",
-    &[TENANT_ID],
+    &[TENANT_ID, query("force", FLAG, "Lower the quota even if earlier versions no longer fit.")],
     &[json::<show::TenantInfo>(200, "The tenant.")],
 )
 .with_json::<Changes>();

@@ -1,7 +1,6 @@
 //! Changes the limits and other settings of a tenant.
 
 use std::str::FromStr;
-use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
@@ -10,18 +9,15 @@ use ranch_api::admin::ProfileName;
 use ranch_api::keys::ScopeRule;
 use ranch_connection::options::AdminArgs;
 use ranch_http_client::Call;
-use ranch_http_client::api::{PhextClient, admin};
+use ranch_http_client::api::admin;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::{Profile, parse_retention, parse_tenant_id, print, scope};
-use crate::error::{CliError, CommandError};
-use crate::output;
+use crate::error::CliError;
 
 /// The field of a tenant with the rules that exclude scrolls from the model.
 pub(super) const EXCLUDED: &str = "embeddings_exclude";
-/// Maximum wait for the size of the history, before a quota is set without it.
-const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Arguments of `ranch tenant set`.
 #[derive(Debug, Args)]
@@ -101,19 +97,6 @@ pub struct QuotaArgs {
     admin: AdminArgs,
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "this quota has no room for {} of earlier versions, which the next write of tenant {id} would \
-     drop, so nothing was changed: check the number, or add --force",
-    output::human_bytes(*bytes)
-)]
-struct HistoryAtRisk {
-    id: String,
-    bytes: u64,
-}
-
-impl CommandError for HistoryAtRisk {}
-
 /// A value, or `none`.
 #[derive(Clone, Debug, PartialEq)]
 enum Limit<T> {
@@ -175,28 +158,9 @@ pub async fn quota(args: QuotaArgs) -> Result<(), CliError> {
 }
 
 async fn patch(id: &str, body: &Value, access: &AdminArgs, force: bool) -> Result<(), CliError> {
-    let http = access.http()?.0;
-    if let Some(mb) = body["quota_mb"].as_f64().filter(|mb| *mb >= 0.0 && !force) {
-        let scrolls = PhextClient { http: http.clone(), phext: None, tenant: Some(id.to_owned()) };
-        #[expect(clippy::cast_sign_loss, reason = "the number is not negative")]
-        let quota = (mb * f64::from(1_u32 << 20)).round() as u64;
-        check_history(&scrolls, id, quota).await?;
-    }
     let call = Call::new(Method::PATCH, admin::tenant_path(id), format!("changing tenant {id}"));
-    print(&http.ask_json(&call.with_json(body)).await?)
-}
-
-/// Refuses a lower quota whose budget is smaller than the history. A tenant whose usage cannot be
-/// read passes, because an outage must not keep an operator from limiting it.
-async fn check_history(scrolls: &PhextClient, id: &str, quota: u64) -> Result<(), CliError> {
-    let usage = tokio::time::timeout(USAGE_TIMEOUT, scrolls.usage()).await;
-    let Some(storage) = usage.ok().and_then(|usage| usage.ok()?.storage) else { return Ok(()) };
-    let budget = quota.saturating_sub(storage.used_bytes).saturating_add(quota / 10);
-    let bytes = storage.history_bytes.saturating_sub(budget);
-    if bytes > 0 && storage.quota_bytes.is_none_or(|before| quota < before) {
-        return Err(HistoryAtRisk { id: id.to_owned(), bytes }.into());
-    }
-    Ok(())
+    let call = call.with_some("force", force.then_some(true)).with_json(body);
+    print(&access.http()?.0.ask_json(&call).await?)
 }
 
 #[cfg(test)]
