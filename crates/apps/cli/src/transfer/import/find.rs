@@ -344,6 +344,9 @@ impl FoundFiles {
         let (stem, form) = if file == SETTINGS_FILE {
             self.settings = Some(Source::new(shown, None, SourceFormat::Lines, input));
             return;
+        } else if file == "NOT-A-SNAPSHOT.txt" {
+            self.remarks.push(format!("{shown}: this archive may lack scrolls that were moved"));
+            return;
         } else if file == jsonl::ARCHIVE_FILE {
             self.complete = true;
             ("", SourceFormat::Lines)
