@@ -75,7 +75,9 @@ async fn a_deletion_names_an_undo_only_if_it_works() {
     shell.out("ranch write ride.mp4 < ride.mp4").await;
     shell.undo(&shell.notices("ranch delete ride.mp4").await).await;
     assert!(shell.out("ranch usage").await.contains("from the beginning"));
-    // The history of this tenant has no room for the file.
+    shell.save("ride.mp4", noise(2, SIZE));
+    shell.out("ranch write ride.mp4 < ride.mp4").await;
+    // With this quota, the history has no room for either version.
     shell.fails("ranch tenant quota will 1", "has no room for").await;
     shell.out("ranch tenant set will --quota-mb 1 --force").await;
     let notices = shell.notices("ranch delete ride.mp4").await;
