@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 import traceback
+from datetime import timedelta
 from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any
@@ -51,7 +52,8 @@ def is_balanced(release: Release, count: int) -> bool:
 def check_backup(release: Release) -> None:
     """Run the backup job, whose repository is encrypted."""
     job = release.api.get("apis/batch/v1", "cronjobs/ranch-backup")["spec"]["jobTemplate"]
-    expect(job["spec"]["activeDeadlineSeconds"] < 86_400, "a stuck job ends before the next day's")
+    deadline = timedelta(seconds=job["spec"]["activeDeadlineSeconds"])
+    expect(deadline < timedelta(days=1), "a stuck job ends before the next day's")
     pod = Pod(release.api, release.home / "backup", BINARY, job["spec"]["template"], "")
     expect(pod.process.wait(120) == 0, "the backup job succeeds")
     verify = [BINARY, "verify", f"{release.home}/backup/backups/ranch"]
