@@ -81,6 +81,8 @@ impl Call<'_> {
         (self.effect, self.is_refused) = (Effect::default(), false);
         if first.action == tenant.meaning(self.op) {
             self.refusals.clear();
+            // Another key gets the first answer only if it may send the request itself.
+            self.authorize()?;
             return Ok(repeated(response, first.keeps_reads));
         }
         if let Action::Batch { is_atomic: false, accesses, .. } = &self.op.action

@@ -113,8 +113,16 @@ impl Call<'_> {
         let is_specified = is_plain(before)
             && is_plain(after)
             && (leaves_room || (is_one_line(before) && is_one_line(after)));
-        let line = text.strip_suffix(before).filter(|it| is_specified && !after.starts_with(it));
+        // A text can also end with the base by chance, within a line or after a copy of one.
+        let is_new = |top: &&str| {
+            top.ends_with('\n') && !top.lines().any(|line| before.lines().any(|it| it == line))
+        };
+        let line = text.strip_suffix(before).filter(is_new);
+        let line = line.filter(|it| is_specified && !after.starts_with(it));
         let line = line.ok_or(Stop::Unspecified("the merge is not a simple one"))?;
+        // If the first line repeats, the other change can also be read as one at the top.
+        let repeats = |text: &str| text.lines().skip(1).any(|it| Some(it) == text.lines().next());
+        self.may_refuse_if(repeats(before) || repeats(after), 412);
         self.may_refuse_if(tenant.has_content(old) < Certainty::Yes, 412);
         self.refuse_if(tenant.has_content(old) == Certainty::No, 412);
         self.refuse_if(tenant.limits.scroll_bytes.is_some_and(|it| text.len() as u64 > it), 413);
