@@ -135,9 +135,10 @@ class Release:
         slices = "endpointslices?labelSelector=kubernetes.io/service-name=ranch"
         slices_found = self.api.get("apis/discovery.k8s.io/v1", slices)["items"]
         endpoints = [it for found in slices_found for it in found["endpoints"] or []]
-        address = random.choice(
-            [it["addresses"][0] for it in endpoints if it["conditions"]["ready"]]
-        )
+        ready = [it["addresses"][0] for it in endpoints if it["conditions"]["ready"]]
+        if not ready:
+            raise ConnectionRefusedError("the service has no ready endpoint")
+        address = random.choice(ready)
         context = ssl.create_default_context(cafile=self.home / "ca.crt")
         connection = http.client.HTTPConnection(address, 1337, timeout=30)
         connection.connect()
