@@ -72,5 +72,6 @@ async def test_child_keys_need_no_admin_key(ranch: Ranch, phext: str) -> None:
     for mistake in (phext, child.secret):
         with pytest.raises(ValueError, match="nothing was revoked"):
             ranch.revoke_child_key(mistake)
+    assert not ranch.revoke_child_key("none")
     assert ranch.revoke_child_key(child.id)
     assert not ranch.revoke_child_key(reader.id)

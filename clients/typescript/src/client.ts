@@ -836,8 +836,10 @@ export class Ranch {
 
   async #revokeKey(keys: string, keyId: string, options: KeyChangeOptions): Promise<boolean> {
     checkOptions(options, KEY_CHANGE);
-    // A label or a secret would revoke nothing. The message must not quote a secret.
+    // This may be a secret, which must appear in neither a URL nor a message.
     if (!keyId.startsWith('k-')) {
+      const known = await this.#keys(keys, options.signal ? { signal: options.signal } : {});
+      if (!keyId.startsWith('pmb-') && known.every((key) => key.label !== keyId)) return false;
       throw new TypeError("nothing was revoked: pass the key's `id`, not its label or secret");
     }
     const path = `${keys}/${encodeURIComponent(keyId)}`;

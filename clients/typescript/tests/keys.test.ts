@@ -64,6 +64,7 @@ test('child keys need no admin key', async () => {
   for (const mistake of [phext, child.secret]) {
     await assert.rejects(owner.revokeChildKey(mistake), /nothing was revoked/);
   }
+  assert.equal(await owner.revokeChildKey('none'), false);
   assert.equal(await owner.revokeChildKey(child.id), true);
   assert.equal(await owner.revokeChildKey(reader.id), false);
 });

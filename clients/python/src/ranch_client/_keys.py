@@ -94,9 +94,12 @@ def list_all(path: str, patience: float) -> Steps[list[Key]]:
 
 def revoke(path: str, key_id: str, idempotency_key: str | None, patience: float) -> Steps[bool]:
     """Revoke a key, and return whether there was one."""
-    # A label or a secret would revoke nothing. The message must not quote a secret.
+    # This may be a secret, which must appear in neither a URL nor a message.
     if not key_id.startswith("k-"):
-        raise ValueError("nothing was revoked: pass the key's `id`, not its label or secret")
+        keys = yield from list_all(path, patience)
+        if key_id.startswith("pmb-") or any(key.label == key_id for key in keys):
+            raise ValueError("nothing was revoked: pass the key's `id`, not its label or secret")
+        return False
     request = Request("DELETE", f"{path}/{quote(key_id, safe='')}").once(idempotency_key)
     response = yield from unless("no-key", request, patience)
     if response is None:
