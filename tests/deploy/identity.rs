@@ -303,7 +303,10 @@ fn two_years_pass_and_a_machine_returns_after_thirteen_months() {
             );
         }
         set_clocks(800);
-        run("ranch4", "until (ranch status || true) | grep backup_missing; do sleep 1; done");
+        // A backup before the cluster's time has followed the clocks would be 70 days old.
+        let is_months_old = "(ranch status --json || true) | jq -e '.backup.age_s > 400 * 86400'";
+        run("ranch4", &format!("until {is_months_old}; do sleep 1; done"));
+        assert_fails(machines, "ranch4", "ranch status", "backup_missing");
         run("ranch4", "ranch backup /tmp/backups");
         run("ranch3", wait_for_no_problem);
         run("desk", "until ranch write hello.txt again; do sleep 1; done");
