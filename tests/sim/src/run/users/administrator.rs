@@ -147,6 +147,17 @@ impl Administrator {
 
     async fn check(&mut self) -> Result<Result<(), ClientError>, Failure> {
         let (http, what) = (&self.session.http, "checking a tenant");
+        // Reads use the router's copy of the metadata, so only a change settles an unknown outcome.
+        if self.tenant.certain().is_none() {
+            let call =
+                Call::new(Method::PATCH, admin::tenant_path(MANAGED_TENANT), what.to_owned());
+            let call =
+                call.with_json(&json!({ "admin_email": format!("{}@example.org", self.changes) }));
+            let settle = http.ask_json::<Value>(&call);
+            if let Err(error) = self.session.laptop.call("SetEmail", true, settle).await? {
+                return Ok(Err(error));
+            }
+        }
         let show = async {
             let tenant: Value =
                 http.ask_json(&Call::get(admin::tenant_path(MANAGED_TENANT), what)).await?;
