@@ -55,7 +55,10 @@ fn a_new_leader_accepts_no_write_on_full_disks() {
             ranch.kill(leader);
             for node in others_than(leader).into_iter().cycle() {
                 match ranch.ask(node, tenant.append("second;")).await {
-                    Ok(_) => panic!("a new leader has accepted a write on full disks"),
+                    // Full followers refuse an accepted write, which leaves its outcome unknown.
+                    Ok(_) | Err(ShardError::Unknown { .. }) => {
+                        panic!("a new leader has accepted a write on full disks")
+                    }
                     Err(ShardError::DiskFull { .. }) => break,
                     Err(_) => sleep(Duration::from_millis(1)).await,
                 }
