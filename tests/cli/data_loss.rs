@@ -61,9 +61,13 @@ async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
         assert!(shell.out(&copy).await.contains(&format!(r#""text":"{text}""#)), "{command}");
     }
 
-    shell.out("ranch tenant set will --history 0 && ranch write z oats --phext later").await;
+    shell.out("ranch tenant set will --history 0").await;
+    let written = parse_json(&shell.out("ranch write z oats --phext later --json").await);
     assert!(!shell.notices("ranch tenant archive will - > /dev/null").await.contains("snapshot"));
-    let reader = "head -c 9999; ranch mv z a --phext later < /dev/null; cat";
+    // Even without a retention, versions remain until the leader's next check.
+    let is_kept = format!("ranch list --phext later --at {}", written["revision"]);
+    let change = format!("ranch mv z a --phext later; while {is_kept}; do sleep 0.2; done");
+    let reader = format!("head -c 9999; ({change}) < /dev/null; cat");
     let copy = format!("ranch tenant archive will - | ({reader}) > /dev/null");
     assert!(shell.notices(&copy).await.contains("no snapshot"));
     shell.fails("ranch tenant purge will --yes", "changed since its last archive").await;
