@@ -6,12 +6,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use ranch_config::Config;
-use ranch_proto::schema::{KeyAncestors, Request, op, request::Body};
+use ranch_proto::schema::{
+    KeyAncestors, PutTenant, Request, TenantRecord, meta_command::Action, op, request::Body,
+};
 use ranch_proto::{GroupId, ShardError};
 use tokio::time::sleep;
 
 use crate::ranch::{
-    BRIEFLY, NODES, Ranch, findings, others_than, simulate, simulate_with, wait_until,
+    BRIEFLY, NODES, Ranch, findings, meta_request, others_than, simulate, simulate_with, wait_until,
 };
 use crate::tenant::{Tenant, usage_of};
 
@@ -49,12 +51,15 @@ fn a_new_leader_accepts_no_write_on_full_disks() {
             let free_bytes = ranch.config.storage.disk_reserve_mb << 18;
             ranch.cluster.set_free_bytes(node.into(), Some(free_bytes));
         }
-        for _ in 0..3 {
+        // A shard also checks the tenant's share of the disks. The meta group has only one check.
+        let record = Some(TenantRecord { id: "ann".into(), ..TenantRecord::default() });
+        let addition = Action::AddTenant(PutTenant { tenant: record, ..PutTenant::default() });
+        for write in [tenant.append("second;"), meta_request(addition)].iter().cycle().take(6) {
             sleep(BRIEFLY).await;
-            let leader = ranch.wait_for_leader(&NODES, tenant.group).await;
+            let leader = ranch.wait_for_leader(&NODES, GroupId(write.group)).await;
             ranch.kill(leader);
             for node in others_than(leader).into_iter().cycle() {
-                match ranch.ask(node, tenant.append("second;")).await {
+                match ranch.ask(node, write.clone()).await {
                     // Full followers refuse an accepted write, which leaves its outcome unknown.
                     Ok(_) | Err(ShardError::Unknown { .. }) => {
                         panic!("a new leader has accepted a write on full disks")
