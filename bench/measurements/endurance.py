@@ -44,6 +44,8 @@ TENANTS, QUOTA_MB = 4, 8
 NOTES, FILES, WATCHES = 800, 10, 5
 SYNCED_NOTES, BACKUPS_KEPT = 50, 10
 SAMPLE_S, SLOW_S = 30, 1
+# Rarer activities ignore `--pace`, because Ranch limits their rates.
+PACED_MAX_S = 10
 MEMORY, ANONYMOUS, DISK = "resident memory, MiB", "anonymous memory, MiB", "disk use, MiB"
 OPEN_FILES, THREADS, CPU = "open files", "threads", "CPU seconds"
 OUTCOMES = "succeeded", "failed", f"took over {SLOW_S} s"
@@ -253,7 +255,7 @@ def sample(
         yield DISK, name, disk_mib(folder, pids.get(name))
 
 
-def run(minutes: int, samples: Path) -> None:
+def run(minutes: int, pace: int, samples: Path) -> None:
     """Start the cluster and the load, and append samples to a new file."""
     with ExitStack() as stack:
         file = stack.enter_context(samples.open("x", buffering=1, newline=""))
@@ -284,7 +286,8 @@ def run(minutes: int, samples: Path) -> None:
         load = Load()
         stack.callback(load.done.set)
         for name, (period_s, action) in activities(synced).items():
-            load.start(name, period_s, action, User(ranch, keys))
+            speedup = pace if period_s <= PACED_MAX_S else 1
+            load.start(name, period_s / speedup, action, User(ranch, keys))
         for key in keys * WATCHES:
             load.start("event of a lasting watch", 1, load.follow, User(ranch, [key]))
 
@@ -327,12 +330,13 @@ def report(samples: Path) -> None:
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
     add_count(parser, "--minutes", 120, "time of the load")
+    add_count(parser, "--pace", 1, "factor for the rates, to reveal a leak sooner")
     parser.add_argument("--samples", type=Path, default="endurance.csv", help="CSV (endurance.csv)")
     parser.add_argument("--draw", action="store_true", help="measure nothing; use earlier samples")
 
 
-def main(minutes: int, samples: Path, *, draw: bool) -> None:
+def main(minutes: int, pace: int, samples: Path, *, draw: bool) -> None:
     """Run the load, and report on it."""
     if not draw:
-        run(minutes, samples)
+        run(minutes, pace, samples)
     report(samples)
