@@ -121,7 +121,7 @@ pub async fn can_undo(
 
 /// A page of the versions at one address. It can exceed the limit if the shard pauses among erased
 /// versions.
-async fn list_at(
+pub(super) async fn list_at(
     call: &Call<'_>,
     caller: &Caller,
     mut list: ListVersions,

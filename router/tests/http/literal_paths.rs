@@ -195,3 +195,18 @@ async fn pages_do_not_depend_on_many_scrolls_outside_the_scope() {
     }
     assert!(responses.iter().all(|pages| *pages == responses[0]), "{responses:?}");
 }
+
+#[tokio::test]
+async fn an_erasure_takes_a_padded_coordinate_for_a_path_only_if_they_share_a_scroll() {
+    let (path, padded) = ("a.1.1/b.1.1/1", "a.1.1/b.1.1/1.1.1");
+    let erase = format!("DELETE history/{path}");
+    let (_router, client) = with_scrolls(LITERAL, &[padded, padded]).await;
+    send(&client, &erase).await.says(409, "a folder");
+    write(&client, path).await;
+    send(&client, &erase).await.says(409, "a folder");
+
+    let (_router, client) = with_scrolls(LITERAL - 1, &[path, path]).await;
+    let report = succeed(&client, &erase).await.json();
+    assert_eq!(report["erasure"]["erased"][0]["versions"], 1, "{report}");
+    succeed(&client, &erase).await;
+}

@@ -20,11 +20,6 @@ enum Reach {
     SameText,
 }
 
-/// The words of an address, without the ones that complete a coordinate.
-fn unpadded(place: &Place) -> impl Iterator<Item = &str> {
-    place.address.name().split('/').map(|word| word.trim_end_matches(".1"))
-}
-
 impl<'a> Call<'a> {
     /// A path that also selects other scrolls is refused.
     pub(super) fn erase_one(&mut self, named: &Place) -> Answer {
@@ -39,10 +34,7 @@ impl<'a> Call<'a> {
             for other in selected.into_iter().filter(|it| *it != named) {
                 let last = tenant.changes_of(other).next_back();
                 self.may_refuse_if(true, 409);
-                let is_listed = last.is_some_and(|it| tenant.lists(it) == Certainty::Yes);
-                // Earlier releases stored the path at this coordinate, so it may count as the same.
-                let is_padded = !other.address.is_path() && unpadded(other).eq(unpadded(named));
-                self.refuse_if(is_listed && !is_padded, 409);
+                self.refuse_if(last.is_some_and(|it| tenant.lists(it) == Certainty::Yes), 409);
             }
         }
         self.stop_if(!self.key.may_write(named), 403)?;
