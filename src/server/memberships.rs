@@ -26,7 +26,8 @@ use super::process::ServerError;
 
 /// The records' directory within each place.
 const DIR: &str = "memberships";
-/// The units' places. Those of 0.8.0 can write only to the second, in their home directory.
+/// The units' places. Units from 0.8.0, which the upgrade of a bare binary leaves installed, can
+/// write only to the second.
 const OF_UNITS: [&str; 2] = ["/etc/ranch/memberships", "/var/lib/ranch/.config/ranch/memberships"];
 /// Tells `ranch deploy` that the records are gone on purpose.
 const FORGOTTEN_FILE: &str = "forgotten";

@@ -93,7 +93,7 @@ pub fn some_run(machines: &Machines, names: &str, services: &str, binary: &str) 
     output_of(machines, "desk", &compare);
 }
 
-/// The previous release's routers listen only on loopback.
+/// The routers of [`OWN_CA`] listen only on loopback.
 const CONNECT: &str = "
 install -D ~/new /usr/local/bin/ranch
 for n in 1 2 3; do ssh -fN -L 134$n:127.0.0.1:1337 root@ranch$n >/dev/null 2>&1; done

@@ -32,14 +32,6 @@ listens() { ss -Hltnp | grep -q "pid=$(main_pid "$1"),"; }
 
 runs() { cmp -s "$2" "/proc/$(main_pid "$1")/exe" && listens "$1"; }
 
-# 0.8.0 cannot take over the port that systemd keeps open during a restart.
-restart() {
-    case $(timeout 20 "$program" --version 2>/dev/null) in
-        "ranch 0.8."*) systemctl stop "$1"; systemctl start "$1" ;;
-        *) systemctl restart "$1" ;;
-    esac
-}
-
 # The previous binary may not know the settings of a deployment.
 if [ -d files ]; then client=new; else client=previous; fi
 ranch() { env -i timeout 20 ./$client "$@" 2>/dev/null; }
@@ -154,7 +146,7 @@ go_forward() {
     for unit in $units; do
         [ "$unit" != "$node" ] || mark has-new-node
         say "restarting its ${unit#ranch-}"
-        restart "$unit"
+        systemctl restart "$unit"
         await "$unit" is_serving || return
     done
 }
@@ -173,7 +165,7 @@ go_back() {
     cmp -s previous "$program" || replace_binary previous || return
     replace_files saved || return
     for unit in $node $router; do
-        runs "$unit" previous && ! has_new_files "$unit" || restart "$unit"
+        runs "$unit" previous && ! has_new_files "$unit" || systemctl restart "$unit"
     done
     is_back=yes
     for unit in $node $router; do await "$unit" is_serving || { is_back=; break; }; done
@@ -189,7 +181,7 @@ undo() {
     if [ -z "$node" ] || await "$node" true; then return; fi
     # The cluster version may have risen while the new binary ran. Only that binary starts then.
     say "its previous binary does not start; trying the new one again"
-    if install_new && restart "$node" && await "$node" true; then
+    if install_new && systemctl restart "$node" && await "$node" true; then
         outcome="$outcome. Only the new binary starts, so it stays"
     elif go_back; then
         outcome="undone: $reason"

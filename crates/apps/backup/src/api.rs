@@ -316,8 +316,7 @@ impl Api {
         while let Err(error) = http.ask_bytes(&call.clone().with_json(&result)).await {
             let is_invalid =
                 matches!(error, ClientError::Refused { status: StatusCode::BAD_REQUEST, .. });
-            // Routers of release 0.8.0 know none of these, and a path may be no valid name.
-            (result.unencrypted, result.on_node_disk) = (false, false);
+            // The id's file may be damaged, and a path may be no valid name.
             let omitted = result.repository_id.take().or_else(|| result.repository.take());
             omitted.filter(|_| is_invalid).ok_or(error)?;
         }

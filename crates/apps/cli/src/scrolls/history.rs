@@ -17,9 +17,6 @@ use crate::admin::tenant::cell;
 use crate::error::CliError;
 use crate::{output, time};
 
-/// The largest `limit` that routers of 0.8.0 accept.
-const LIMIT_MAX: u64 = 1_000;
-
 /// Arguments of `ranch history`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -121,7 +118,7 @@ pub async fn history(args: HistoryArgs) -> Result<(), CliError> {
     let mut left = args.limit.unwrap_or(u64::MAX);
     let (mut found, mut is_empty) = (History::default(), true);
     while left > 0 {
-        let limit = args.limit.map(|_| left.min(LIMIT_MAX));
+        let limit = args.limit.map(|_| left);
         let mut page = client.history(&at, limit, found.next.as_deref()).await?;
         left = left.saturating_sub(page.results.len() as u64);
         if output::is_json() {

@@ -32,7 +32,7 @@ const ANNOUNCED_MAX: usize = 1_000;
 struct Announcement {
     #[prost(string, repeated, tag = "1")]
     folders: Vec<String>,
-    /// Only releases up to 0.8.0 announce folders that still exist.
+    /// Releases up to 0.8.0 announce folders that still exist, and the history keeps that.
     #[prost(bool, tag = "2")]
     is_kept: bool,
 }

@@ -214,7 +214,7 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
         }
         let size = |it: &(&str, &str)| (2 * prefix.len() + it.0.len() + it.1.len()) as u64;
         for batch in batches(&moves, |it| size(it) + MOVE_JSON_BYTES) {
-            // Single requests show which moves are refused, and work with a ranch of 0.8.0.
+            // Single requests show which moves are refused.
             if !self.request_move(None, batch).await? {
                 for one in batch.chunks(1) {
                     self.request_move(None, one).await?;

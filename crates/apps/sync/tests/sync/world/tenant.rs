@@ -47,7 +47,7 @@ pub struct Tenant {
     pub secrets: Vec<Vec<u8>>,
     /// The id of the key with which the next changes are reverts.
     pub reverting_key: Option<String>,
-    /// False for a cluster at version 9.
+    /// False for the changes that a cluster has stored below version 10.
     pub records_folders: bool,
     /// The changes up to this revision are incomplete.
     forgotten: u64,
@@ -205,7 +205,7 @@ impl Tenant {
                 && self.read(to).is_none()
                 && !self.would_expose(from, to)
         };
-        let is_accepted = self.records_folders && moves.iter().all(is_possible);
+        let is_accepted = moves.iter().all(is_possible);
         for (from, to) in moves.iter().filter(|_| is_accepted) {
             self.move_scroll(from, to);
         }
