@@ -22,7 +22,7 @@ const OTHER_RANCH: &str = "the token is of another ranch: make one with `ranch n
 const NAME_TAKEN: &str = "cannot have the name node2: node 2 has it; give it another one, or \
                           remove node 2 first if this machine is to take its place";
 const TOO_OLD: &str =
-    "cluster version 10, and version … can do 1 to 9: run the version the other machines run";
+    "cluster version 11, and version … can do 1 to 10: run the version the other machines run";
 const NO_COMMON_PROTOCOL: &str = "speaks protocol 5 to 6 and this one 4, so they cannot work \
                                   together: upgrade the older one";
 
@@ -193,7 +193,7 @@ async fn refused_joins_are_explained_and_change_nothing() {
         (good, "node2", &own, None, NAME_TAKEN),
         (good, "x", &taken, None, "cannot listen on … in use … Choose another `addr`"),
         (good, "x", &own, Some(crate::lifecycle::versions::OLD), TOO_OLD),
-        (good, "x", &own, Some("1-9/5-6"), NO_COMMON_PROTOCOL),
+        (good, "x", &own, Some("1-10/5-6"), NO_COMMON_PROTOCOL),
     ] {
         let mut process = new_machine.joining_as(at, token, name, addr, &[]);
         process.set_env("RANCH_TEST_VERSIONS", versions);

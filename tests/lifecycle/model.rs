@@ -106,10 +106,7 @@ async fn an_upgrade_agrees_with_the_model() {
     let status = ranch.client(Some(ADMIN_KEY)).get("/api/v2/admin/cluster").await.unwrap().text();
     assert!(status.contains(&format!(r#""cluster_version":{OLD_FORMAT}"#)), "{status}");
 
-    // The old version erases no folders.
-    let all = environment().features;
-    let features = all.without(&[Feature::FolderErasures]);
-    let environment = Environment { has_faults: true, features, ..environment() };
+    let environment = Environment { has_faults: true, ..environment() };
     let mut sessions = Vec::new();
     for seed in 100..104 {
         let setup = Setup::random(seed, &environment);
@@ -138,7 +135,7 @@ async fn an_upgrade_agrees_with_the_model() {
             session.driver().pause(20).await;
         }
         session.driver().pause(environment.propagation_ms).await;
-        session.set_features(all.without(&[Feature::Mcp, Feature::Waits]));
+        session.set_features(environment.features.without(&[Feature::Mcp, Feature::Waits]));
         session.generate(80).await.unwrap();
     });
     tokio::join!(upgrade, join_all(during));

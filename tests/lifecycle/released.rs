@@ -7,6 +7,7 @@ mod command_kinds;
 mod contexts;
 mod features;
 mod interface;
+mod listed;
 mod machine;
 mod old_clusters;
 mod parts;
@@ -14,6 +15,7 @@ mod previous;
 mod snapshot;
 mod unfinished;
 mod vault;
+mod version_10;
 mod version_9;
 
 use std::collections::BTreeSet;
@@ -23,6 +25,7 @@ use std::process::Command;
 
 use futures_util::future::try_join_all;
 use http::Method;
+use ranch_api::admin::{Check, Severity};
 use ranch_chaos::client::endpoint;
 use ranch_chaos::process::Process;
 use ranch_chaos::ranch::ADMIN_KEY;
@@ -35,7 +38,7 @@ use crate::lifecycle::LIMIT;
 use crate::lifecycle::status::wait_until_settled;
 use crate::lifecycle::versions::VERSIONS;
 use crate::support::embedding_model::{Fault, Model};
-use crate::support::{BINARY, cli, path, start_and_wait, stdout};
+use crate::support::{BINARY, cli, parse_json, path, start_and_wait, stdout};
 
 /// Binary of the previous release, which `scripts/previous-release` builds.
 pub const PREVIOUS_BINARY: &str = "RANCH_PREVIOUS_BINARY";
@@ -80,6 +83,10 @@ struct Contents {
     child_keys: Option<child_keys::ChildKeys>,
     /// Absent before release 0.8.0.
     version_9: Option<version_9::Version9>,
+    /// Absent before release 0.9.0.
+    version_10: Option<version_10::Version10>,
+    /// Absent before release 0.9.0.
+    listed: Option<listed::Listed>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -236,6 +243,28 @@ fn pack(archive: &Path, dir: &Path, names: &[&str]) {
     tar(&[&args[..], &LEFT_OUT].concat(), dir, names);
 }
 
+/// A command of the ranch's own binary, which may be a release's. It runs in the ranch's directory,
+/// because a release may not understand the `ranch.toml` of this checkout.
+fn own_command(ranch: &Ranch, key: &str, args: &[&str]) -> tokio::process::Command {
+    let mut command = tokio::process::Command::new(ranch.binary());
+    command.args(args).env_clear().env("RANCH_CONFIG_DIR", "/dev/null/no-contexts");
+    command.env("RANCH_URL", ranch.url()).env("RANCH_ADMIN_KEY", ADMIN_KEY);
+    command.envs((!key.is_empty()).then_some(("RANCH_KEY", key)));
+    command.current_dir(ranch.dir()).kill_on_drop(true);
+    command
+}
+
+/// Runs an [`own_command`], and returns its standard output.
+async fn run_own(ranch: &Ranch, key: &str, args: &[&str]) -> String {
+    stdout(&own_command(ranch, key, args).output().await.unwrap())
+}
+
+/// Adds a backup to the repository that is recorded, and returns its name.
+async fn back_up(ranch: &Ranch) -> String {
+    let report = parse_json(&run_own(ranch, "", &["backup", "backup", "--json"]).await);
+    report["name"].as_str().unwrap().to_owned()
+}
+
 /// Creates the data of a release with its binary.
 #[tokio::test]
 #[ignore = "makes data that is committed; run by tests/lifecycle/released/add"]
@@ -267,24 +296,22 @@ async fn add() {
         (tenant.record, tenant.usage) = (record(&ranch, id).await, usage(&ranch, id).await);
         contents.tenants.push(tenant);
     }
+    contents.version_10 = Some(version_10::add(&ranch).await);
     contents.version_9 = Some(version_9::add(&ranch).await);
     // These leave a setting in the metadata, and checkpoints on the nodes.
     stdout(&cli(&ranch, "", ["cluster", "set", "--auto-shards", "off"]).await);
     stdout(&cli(&ranch, "", ["verify-state"]).await);
-    let backup = ranch.dir().join("backup");
-    let mut command = tokio::process::Command::new(ranch.binary());
-    command.args(["backup", path(&backup), "--url", &ranch.url(), "--admin-key", ADMIN_KEY]);
-    // The release may not understand the `ranch.toml` of this checkout.
-    stdout(&command.current_dir(ranch.dir()).output().await.unwrap());
+    back_up(&ranch).await;
     // This kills two nodes, so that their logs need recovery.
     contents.unfinished = Some(unfinished::add(&mut ranch).await);
     assert!(ranch.node(1).unwrap().stop(LIMIT).await.unwrap().success());
     fs::create_dir_all(&into).unwrap();
     pack(&into.join(NODES), ranch.dir(), &NODE_DIRS);
     pack(&into.join(BACKUP), ranch.dir(), &["backup"]);
-    pack(&into.join(FOLDER), ranch.dir(), &[vault::NAME]);
+    pack(&into.join(FOLDER), ranch.dir(), &[vault::NAME, version_10::FOLDER]);
     contents.snapshot = Some(snapshot::add(&binary, &into).await);
     contents.machine = Some(machine::add(&binary, &into).await);
+    contents.listed = Some(listed::add(&binary, &into).await);
     fs::write(into.join(contexts::FILE), fs::read(contexts::file(&ranch)).unwrap()).unwrap();
     let text = serde_json::to_string_pretty(&contents).unwrap() + "\n";
     fs::write(into.join(CONTENTS), text).unwrap();
@@ -440,6 +467,11 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         if let Some(keys) = &contents.child_keys {
             keys.assert_revocable(&ranch).await;
         }
+        if let Some(data) = &contents.version_10 {
+            data.assert_continues(&ranch).await;
+            data.assert_sync_continues(&ranch).await;
+            data.assert_keys_continue(&ranch).await;
+        }
         if let Some(data) = &contents.version_9 {
             data.assert_continues(&ranch).await;
             data.assert_keys_end(&ranch).await;
@@ -457,6 +489,10 @@ async fn the_data_and_the_backup_of_every_release_are_opened() {
         }
         if let Some(data) = &contents.version_9 {
             data.assert_keys_end(&other).await;
+        }
+        if let Some(data) = &contents.version_10 {
+            data.assert_keys_continue(&other).await;
+            data.assert_access_stays_ended(&backup).await;
         }
     }
 }
@@ -484,8 +520,11 @@ fn install(process: &mut Process, release: Option<&Release>) {
 }
 
 /// Whether another node may be stopped. Under load, some replica is always a few entries behind.
+/// The last backup of a release's data counts as missing after two weeks.
 fn has_caught_up(cluster: &Cluster) -> bool {
-    cluster.problems.is_empty() && crate::lifecycle::status::has_caught_up(cluster)
+    let mut problems = cluster.checks.iter().filter(|it| it.severity == Severity::Problem);
+    problems.all(|it| it.code == Check::BACKUP_MISSING.code)
+        && crate::lifecycle::status::has_caught_up(cluster)
 }
 
 /// Restarts one node after the other with a release, or with this binary.

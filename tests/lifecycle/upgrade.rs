@@ -132,18 +132,18 @@ async fn an_impossible_upgrade_is_refused_or_stops_at_the_first_node() {
              \"protocols\":{protocols}}}'; exit 0; fi; echo 'ranch: it is broken' >&2; exit 1"
         )
     };
-    let (all, released) = ("{\"min\":1,\"max\":10}", "{\"min\":1,\"max\":4}");
+    let (all, released) = ("{\"min\":1,\"max\":11}", "{\"min\":1,\"max\":4}");
     let newer_protocols = "{\"min\":7,\"max\":9}";
     for (binary, words) in [
         (dir.join("missing").to_string_lossy().into_owned(), "cannot use"),
         (script("other", "echo hello"), "does not print the versions that it supports"),
         (
             script("old", &print_versions(released, released)),
-            "is at cluster version 10, but version 9.9 supports 1 to 4",
+            "is at cluster version 11, but version 9.9 supports 1 to 4",
         ),
         (
-            script("ahead", &print_versions("{\"min\":11,\"max\":12}", released)),
-            "supports 11 to 12: run `ranch upgrade --finish`",
+            script("ahead", &print_versions("{\"min\":12,\"max\":13}", released)),
+            "supports 12 to 13: run `ranch upgrade --finish`",
         ),
         (
             script("new", &print_versions(all, newer_protocols)),

@@ -19,9 +19,9 @@ use crate::support::{
 };
 
 /// Formats and protocols of the previous release.
-pub const OLD: &str = "8-9/4-4";
+pub const OLD: &str = "9-10/4-4";
 /// Newest format of that release.
-pub const OLD_FORMAT: u32 = 9;
+pub const OLD_FORMAT: u32 = 10;
 /// Environment variable that sets them, only in test builds.
 pub const VERSIONS: &str = "RANCH_TEST_VERSIONS";
 const NODES: u32 = 3;

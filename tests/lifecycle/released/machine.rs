@@ -33,7 +33,7 @@ const SETTINGS: [&str; 5] = [
 ];
 const IDENTITY: &str = "ranch1/data/identity";
 /// A schedule stores an absolute path. This one is valid wherever the machine is unpacked.
-const REPOSITORY: &str = "/proc/self/cwd/backups";
+pub const REPOSITORY: &str = "/proc/self/cwd/backups";
 
 /// Where the release has set up the machine.
 #[derive(Debug, Deserialize, Serialize)]

@@ -19,7 +19,7 @@ use crate::support::{BINARY, assert_contains, cli, stdout, wait_until};
 const NEW_ADMIN_KEY: &str = "pmb-v1-0123456789abcdef0123456789abcdef";
 
 /// A release that runs together with no node of this one.
-const TOO_OLD: Release = Release::Imitated("7-8/4-4");
+const TOO_OLD: Release = Release::Imitated("8-9/4-4");
 
 /// The stopped nodes of a release, with `hold_version`.
 fn prepare(release: &str) -> (Ranch, Contents) {
@@ -59,7 +59,7 @@ async fn assert_served(ranch: &Ranch, contents: &Contents) {
 /// R12.
 #[tokio::test]
 async fn an_old_cluster_is_served_once_its_last_node_is_upgraded() {
-    let (mut ranch, contents) = prepare("0.7.0");
+    let (mut ranch, contents) = prepare("0.8.0");
     for (id, release) in [(1, None), (2, None), (3, Some(&TOO_OLD))] {
         start(&mut ranch, id, release);
     }
@@ -108,11 +108,11 @@ async fn an_old_cluster_is_recovered_from_one_node() {
     assert_served(&ranch, &contents).await;
 }
 
-/// Starts a cluster of 0.7.0. The nodes `upgraded` run this binary. The nodes `old` and the router
+/// Starts a cluster of 0.8.0. The nodes `upgraded` run this binary. The nodes `old` and the router
 /// run the previous release.
 async fn start_beside_release(upgraded: &[u32], old: &[u32]) -> (Ranch, Contents, Release) {
     let release = Release::Binary(previous_binary());
-    let (mut ranch, contents) = prepare("0.7.0");
+    let (mut ranch, contents) = prepare("0.8.0");
     for id in upgraded.iter().chain(old) {
         start(&mut ranch, *id, old.contains(id).then_some(&release));
     }

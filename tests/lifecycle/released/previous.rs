@@ -18,8 +18,8 @@ use tokio::process::Command;
 
 use super::command_kinds::{self, Log};
 use super::{
-    NODES, assert_remembered, assert_unchanged, has_caught_up, last_release, layout,
-    previous_binary, succeeded, unpack, vault,
+    NODES, Release, assert_remembered, assert_unchanged, has_caught_up, last_release, layout,
+    previous_binary, succeeded, unpack, vault, version_10,
 };
 use crate::lifecycle::LIMIT;
 use crate::lifecycle::versions::OLD_FORMAT;
@@ -164,6 +164,10 @@ impl Upgrade {
         self.wait("the new node's replicas", has_joined).await;
         assert!(self.ranch.node(id).unwrap().stop(LIMIT).await.unwrap().success());
         self.wait("the lost node's replicas to move", |now| now.replicas_on(id) == 0).await;
+        // With its own CA, a cluster has no machine keys, so the replicas apply a refusal.
+        let readmit = format!("cluster/nodes/{id}/readmit");
+        let (status, refusal) = admin(&self.ranch, Method::POST, &readmit, json!(null)).await;
+        assert!(status == 409 && refusal.to_string().contains("machine key"), "{refusal}");
         self.ranch.remove(id).await.unwrap();
         self.wait("three nodes", |now| now.is_complete_on(&[1, 2, 3], 3) && has_caught_up(now))
             .await;
@@ -280,7 +284,7 @@ async fn a_cluster_is_upgraded_rolled_back_and_upgraded_again() {
     let mut upgrade = Upgrade { ranch, load: None, steady_load, began: Instant::now() };
 
     // What an operator does with the new command line before anything is upgraded.
-    for line in ["status", "backup backups", "verify backups", "verify-state"] {
+    for line in ["backup backups", "verify backups", "status", "verify-state"] {
         run(&upgrade.ranch, new, line).await;
     }
     upgrade.replace_node(1, new, new).await;
@@ -362,44 +366,42 @@ async fn a_shard_is_recovered_by_the_other_version() {
     }
 }
 
+/// Each version admits a readmitted node of the other one.
 #[tokio::test]
 #[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
-async fn a_sync_renames_several_notes_through_the_previous_router() {
-    let layout = Layout { nodes: 1, shards: 1, ..Layout::default() };
-    let ranch = Ranch::launch(&previous_binary(), &layout).await.unwrap();
-    let key = ranch.add_tenant("farm").await.unwrap();
-    let run =
-        async |line: &str| run(&ranch, Path::new(BINARY), &format!("{line} --key {key}")).await;
-    let folder = ranch.dir().join("notes");
-    for name in ["a.md", "b.md"] {
-        support::save(&folder, name, name);
-    }
-    run("sync notes /").await;
-    for (from, to) in [("a.md", "c.md"), ("b.md", "d.md")] {
-        std::fs::rename(folder.join(from), folder.join(to)).unwrap();
-    }
-    run("sync notes").await;
-    assert_eq!(run("list").await, "c.md\nd.md\n");
+async fn a_node_is_readmitted_by_the_other_version() {
+    let ((data, contents), release) = (last_release(), Release::Binary(previous_binary()));
+    let (listed, previous) = (contents.listed.unwrap(), Some(&release));
+    listed.assert_continues(&data, [previous, None, previous]).await;
+    listed.assert_continues(&data, [None, previous, None]).await;
 }
 
-/// R20: it would not know the skipped files, and upload one that has left their folder.
+/// R20: the versions take turns with one folder, and neither uploads a file that the other one has
+/// skipped.
 #[tokio::test]
 #[ignore = "needs the previous release's binary; run by `make test-previous-release`"]
-async fn the_previous_sync_refuses_a_folder_whose_ignored_files_are_skipped() {
+async fn both_versions_sync_a_folder_through_the_previous_router() {
+    let previous = previous_binary();
     let layout = Layout { nodes: 1, shards: 1, ..Layout::default() };
-    let ranch = Ranch::launch(&previous_binary(), &layout).await.unwrap();
-    let line = format!("sync notes / --key {}", ranch.add_tenant("farm").await.unwrap());
+    let ranch = Ranch::launch(&previous, &layout).await.unwrap();
+    let key = ranch.add_tenant("farm").await.unwrap();
+    let run =
+        async |binary: &Path, line: &str| run(&ranch, binary, &format!("{line} --key {key}")).await;
     let folder = ranch.dir().join("notes");
-    support::save(&folder, ".ranchignore", "logs/\n");
-    for day in 0..300 {
-        support::save(&folder, &format!("logs/{day}.csv"), format!("day {day}"));
+    let rename =
+        |from: &str, to: &str| std::fs::rename(folder.join(from), folder.join(to)).unwrap();
+    for name in ["a0.md", "b0.md"] {
+        support::save(&folder, name, name);
     }
-    // A sync skips a folder only once the disk's clock has advanced.
-    let refusal = async || {
-        run(&ranch, Path::new(BINARY), &line).await;
-        let output = command(&ranch, &previous_binary()).args(line.split(' ')).output().await;
-        output.ok().filter(|it| !it.status.success())
-    };
-    let output = until("the refusal", LIMIT, refusal).await.unwrap();
-    assert_contains(&text(&output.stderr), &["a newer version of Ranch has synced this folder"]);
+    version_10::ignore_logs(&folder);
+    let (previous, new) = (previous.as_path(), Path::new(BINARY));
+    version_10::sync_until_packed(&folder, async || run(new, "sync notes /").await).await;
+    for (turn, binary) in [previous, new].into_iter().enumerate() {
+        let next = turn + 1;
+        rename(&format!("a{turn}.md"), &format!("a{next}.md"));
+        rename(&format!("b{turn}.md"), &format!("b{next}.md"));
+        rename(&format!("logs/{turn}.csv"), &format!("{turn}.csv"));
+        run(binary, "sync notes").await;
+        assert_eq!(run(binary, "list").await, format!(".ranchignore\na{next}.md\nb{next}.md\n"));
+    }
 }

@@ -11,9 +11,8 @@ use ranch_chaos::wait::until;
 use ranch_chaos::{Client, Ranch};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::process::Command;
 
-use super::{Tenant, contexts, path};
+use super::{Tenant, contexts, path, run_own};
 use crate::lifecycle::LIMIT;
 use crate::support::{cli, save, stdout};
 
@@ -167,9 +166,7 @@ impl Vault {
 
     /// Runs the binary of the ranch in its directory, and returns the standard output.
     async fn run(&self, ranch: &Ranch, args: &[&str]) -> String {
-        let mut command = Command::new(ranch.binary());
-        command.args(args).env("RANCH_URL", ranch.url()).env("RANCH_KEY", &self.key);
-        stdout(&command.current_dir(ranch.dir()).output().await.unwrap())
+        run_own(ranch, &self.key, args).await
     }
 }
 

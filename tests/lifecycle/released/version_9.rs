@@ -34,15 +34,15 @@ pub struct Version9 {
     revision: u64,
 }
 
-async fn run(ranch: &Ranch, key: &str, line: &str) -> String {
+pub async fn run(ranch: &Ranch, key: &str, line: &str) -> String {
     stdout(&cli(ranch, key, line.split(' ')).await).trim().to_owned()
 }
 
-fn client(ranch: &Ranch, key: &str) -> Client {
+pub fn client(ranch: &Ranch, key: &str) -> Client {
     ranch.client(Some(key)).with_limit(LIMIT)
 }
 
-async fn is_valid(ranch: &Ranch, key: &str) -> bool {
+pub async fn is_valid(ranch: &Ranch, key: &str) -> bool {
     client(ranch, key).get("/api/v2/usage").await.unwrap().status == 200
 }
 
@@ -50,7 +50,7 @@ async fn keys(ranch: &Ranch) -> Vec<Value> {
     admin(ranch, &format!("{TENANT}/keys")).await["keys"].as_array().unwrap().clone()
 }
 
-async fn key_id(ranch: &Ranch, key: &str) -> String {
+pub async fn key_id(ranch: &Ranch, key: &str) -> String {
     let identity = succeeded(client(ranch, key).get("/api/v2/identity").await.unwrap()).json();
     identity["key_id"].as_str().unwrap().to_owned()
 }
@@ -71,10 +71,10 @@ async fn claim(client: &mut Client, attempt: &str) -> u16 {
     client.send(Method::PUT, &target, &headers, "mine").await.unwrap().status
 }
 
-/// Runs a router until it has applied a tenants file that lists this key.
-async fn list_in_file(ranch: &Ranch, key: &str) {
+/// Runs a router until it has applied a tenants file that lists only this tenant and key.
+pub async fn list_in_file(ranch: &Ranch, tenant: &str, key: &str) {
     let file = ranch.dir().join("tenants.json");
-    fs::write(&file, json!({"tenants": [{"id": LISTED, "api_key": key}]}).to_string()).unwrap();
+    fs::write(&file, json!({"tenants": [{"id": tenant, "api_key": key}]}).to_string()).unwrap();
     let (mut router, addr) = extra_router(ranch, &["--tenants", path(&file)]);
     router.set_program(ranch.binary());
     router.start().unwrap();
@@ -110,7 +110,7 @@ pub async fn add(ranch: &Ranch) -> Version9 {
     succeeded(owner.delete(PHEXT, REFUSED).await.unwrap());
 
     let listed = ranch.add_tenant(LISTED).await.unwrap();
-    list_in_file(ranch, &listed).await;
+    list_in_file(ranch, LISTED, &listed).await;
     Version9 { replaced, successor, intern, listed, revision }
 }
 
@@ -144,7 +144,7 @@ impl Version9 {
         assert!(!is_valid(ranch, &self.intern).await);
 
         assert!(is_valid(ranch, &self.listed).await);
-        list_in_file(ranch, "pmb-v1-0123456789abcdef0123456789abcdef").await;
+        list_in_file(ranch, LISTED, "pmb-v1-0123456789abcdef0123456789abcdef").await;
         wait_until("the listed key to end", async || !is_valid(ranch, &self.listed).await).await;
     }
 }
