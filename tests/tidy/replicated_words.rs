@@ -1,5 +1,8 @@
-//! Replicated state has no English: replicas compare their rows, so a stored sentence could never
-//! be reworded. A refusal is a status or a code, and gets its words when a server answers.
+//! Replicas compare their rows, so no release may write other rows than its predecessors.
+//!
+//! Replicated state therefore has no English, which could never be reworded. A refusal is a status
+//! or a code, and gets its words when a server answers. Nor may a state machine use a value that
+//! moves with releases.
 
 use crate::assert_none;
 use crate::messages::literals;
@@ -19,6 +22,26 @@ const STATE_MACHINES: [&str; 7] = [
 const LABELS: [&str; 5] = ["assert!(", "what: \"", "reached(\"", "reason = \"", "tracing::"];
 /// The files that may ask for a refusal's words: for old cluster versions, and in place of a node.
 const WITH_WORDS: [&str; 2] = ["compat/meta.rs", "meta/in_memory.rs"];
+
+/// Names whose values differ between releases.
+const OF_THE_RELEASE: [&str; 9] = [
+    "SERVED_MIN",
+    "FORMATS",
+    "PROTOCOLS",
+    "SupportedVersions",
+    "Limit::Format",
+    "CARGO_PKG_VERSION",
+    "check_served()",
+    "is_served()",
+    "awaits_upgrade()",
+];
+/// Besides the state machines, the code that an entry's result depends on.
+const APPLIED: [&str; 2] = ["crates/data/store/src/", "proto/src/"];
+/// The files that define these names.
+const DEFINITIONS: [&str; 2] = ["proto/src/versions.rs", "proto/src/directory.rs"];
+/// The only use in the store: a binary stops at a format that it does not know.
+const REFUSAL: [&str; 2] =
+    ["SupportedVersions::ours().opened()", "use ranch_proto::versions::SupportedVersions;"];
 
 fn sentences(source: &str) -> Vec<String> {
     let lines = source.lines().filter(|line| !LABELS.iter().any(|label| line.contains(label)));
@@ -43,6 +66,22 @@ fn state_machines_have_no_sentences() {
             found.extend(calls.map(str::to_owned));
         }
         faults.extend(found.iter().map(|it| format!("{path}: {it:?} may be stored; use a code")));
+    }
+    assert_none(&faults);
+}
+
+#[test]
+fn state_machines_use_no_value_that_moves_with_releases() {
+    let mut faults = Vec::new();
+    for Source { path, text } in files(&["rs"]) {
+        let is_applied = APPLIED.iter().any(|it| path.starts_with(it));
+        if !is_applied || path.ends_with("tests.rs") || DEFINITIONS.contains(&path.as_str()) {
+            continue;
+        }
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code = REFUSAL.iter().fold(code.to_owned(), |code, it| code.replace(it, ""));
+        let found = OF_THE_RELEASE.iter().filter(|name| code.contains(**name));
+        faults.extend(found.map(|name| format!("{path} uses {name}; ask for a `Feature` instead")));
     }
     assert_none(&faults);
 }

@@ -6,7 +6,11 @@
 //! that had not learnt the cluster version yet. The same holds for the history of a tenant that has
 //! contents, which its totals record.
 
-use ranch_proto::versions::{Feature, SERVED_MIN};
+use ranch_proto::versions::Feature;
+
+/// Entries below this cluster version pass `compat::entries`, which records no attempts. Changing
+/// it would change the rows that stored entries produce.
+const OLD_BELOW: u32 = 8;
 
 /// The rules for one entry. All replicas derive the same format from the entry and their rows.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,10 +40,9 @@ impl Format {
         Self { version, changes, text_rows }
     }
 
-    /// Whether the entry is older than any that this release proposes, or its shard is still
-    /// upgrading its rows.
+    /// Whether the entry is older than [`OLD_BELOW`], or its shard is still upgrading its rows.
     pub(crate) const fn is_old(self) -> bool {
-        self.version < SERVED_MIN || !self.text_rows
+        self.version < OLD_BELOW || !self.text_rows
     }
 
     /// Whether changes are recorded in the history.

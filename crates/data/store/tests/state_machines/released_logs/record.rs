@@ -4,10 +4,16 @@ use std::process;
 
 use prost::Message;
 use ranch_proto::Command;
+use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
-use ranch_proto::schema::{Attempt, AttemptOrder, KeyAncestors, Op, OpStatus, op};
+use ranch_proto::schema::{
+    Attempt, AttemptOrder, KeyAncestors, ListedMoves, Op, OpStatus, listed_moves, op,
+};
+use ranch_proto::versions::{FORMATS, SERVED_MIN};
+use ranch_store::keys::Kind as Row;
 
 use super::{FOLDER, Log, Section, answer_hash, leader_after, sections};
+use crate::journal::rows_of;
 use crate::parts_support::{Leader, MIB, adding, cut};
 use crate::ranges::{range, remove, restore, transfer};
 use crate::repeats::keyed;
@@ -15,8 +21,11 @@ use crate::support::*;
 
 type Workload = fn(&mut Leader);
 
-/// Each workload becomes a section. Repetitive contents keep the file small.
-const WORKLOADS: [(&str, Workload); 12] = [
+/// Each workload becomes a section. Repetitive contents keep the file small. The first one runs at
+/// the oldest served cluster version, and the others at the newest.
+const WORKLOADS: [(&str, Workload); 19] = [
+    ("large commands with attempts, before the version rises", attempt_large_commands),
+    ("large commands with attempts", attempt_large_commands),
     ("writes, appends and deletions", change_scrolls),
     ("bulk operations", run_bulk_operations),
     ("the history budget", exceed_the_budget),
@@ -29,6 +38,11 @@ const WORKLOADS: [(&str, Workload); 12] = [
     ("a merged undo of a key's descendants", undo_descendants),
     ("an undo of expiries", undo_expiries),
     ("a refusal that stops earlier attempts", refuse_an_attempt),
+    ("a refused touch", touch_a_missing_scroll),
+    ("a list of moves", move_a_list),
+    ("an undo that returns an edited scroll", return_an_edited_scroll),
+    ("an undo account", charge_an_account),
+    ("a recursive erasure", erase_a_folder),
 ];
 
 fn change_scrolls(leader: &mut Leader) {
@@ -171,6 +185,89 @@ fn refuse_an_attempt(leader: &mut Leader) {
     assert_eq!(leader.propose(&attempt(3)).results[0].status(), OpStatus::OpOk);
 }
 
+/// A folder move, a job and a staged command, each with an idempotency key and an attempt.
+fn attempt_large_commands(leader: &mut Leader) {
+    let own = Some(Attempt { number: 2, ..Attempt::default() });
+    let order = AttemptOrder { own, follows: None };
+    let folder = format!("barn{}", leader.version);
+    leader.quota_bytes = None;
+    leader.change(write(&format!("{folder}/hay"), "dry"));
+    let rows = rows_of(&leader.replica, Row::Idempotent);
+    let moving = transfer(Kind::Move, &format!("{folder}/"), &format!("new-{folder}/"));
+    leader.finish(&moving.with_order(order));
+    assert!(rows_of(&leader.replica, Row::Idempotent) > rows);
+
+    // The conditions fail, so only the attempt's record uses the key.
+    let refused = |number| at_revision(1, write(&format!("{folder}/bale{number}"), "straw"));
+    for (key, count, is_staged) in [(10, 500, false), (11, 500, true), (12, 1, true)] {
+        let mut batch = keyed(key, 1, (0..count).map(refused).collect());
+        batch.retry.idempotency.as_mut().unwrap().key =
+            [key, leader.version as u8].repeat(8).into();
+        let mut commands = if is_staged { in_parts(&batch) } else { vec![batch.clone()] };
+        let mut last = commands.pop().unwrap().with_order(order);
+        last.retry.idempotency.clone_from(&batch.retry.idempotency);
+        for part in &commands {
+            leader.propose(part);
+        }
+        let begun = leader.propose(&last);
+        if last.needs_job() {
+            leader.finish_job(begun.index);
+        }
+        let own = Some(Attempt { number: 1, ..Attempt::default() });
+        let late = with_new_id(&batch).with_order(AttemptOrder { own, follows: None });
+        assert!(leader.propose(&late).overtaken.is_some(), "{count} ops, staged: {is_staged}");
+    }
+}
+
+fn touch_a_missing_scroll(leader: &mut Leader) {
+    let touch = Op { kind: op::Kind::Touch.into(), ttl_ms: Some(60_000), ..read("gate") };
+    let touch = keyed(200 + leader.version as u8, 1, vec![touch]);
+    assert_eq!(leader.propose(&touch).results[0].revision, 0);
+    leader.change(write("gate", "open"));
+    assert!(leader.propose(&with_new_id(&touch)).results[0].revision > 0);
+}
+
+fn move_a_list(leader: &mut Leader) {
+    let moves = ["cow", "goat"].map(|name| {
+        let (source, target) = (format!("pen/{name}"), format!("meadow/{name}"));
+        leader.change(write(&source, name));
+        listed_moves::Move { source: key(&source).into(), target: key(&target).into() }
+    });
+    let (from, to) = Rename::parse("/", "/").unwrap().to_wire();
+    leader.finish(&range(Kind::Move, &from, |op| {
+        (op.to_phext, op.to) = (PHEXT.into(), to);
+        op.listed = Some(ListedMoves { moves: moves.into() });
+    }));
+    assert_eq!(leader.replica.text("meadow/goat").unwrap(), "goat");
+}
+
+fn return_an_edited_scroll(leader: &mut Leader) {
+    let at = leader.change(write("shed/left/rake", "old"));
+    leader.finish(&transfer(Kind::Move, "shed/left/", "shed/right/").by_key("k-a"));
+    leader.change(write("shed/right/rake", "new"));
+    leader.finish(&range(Kind::Restore, "shed/", |op| {
+        (op.at, op.authors) = (at, vec!["k-a".into()]);
+        (op.follows_moves, op.undoes_completely, op.returns_edited) = (true, true, true);
+    }));
+    assert_eq!(leader.replica.text("shed/left/rake").unwrap(), "new");
+}
+
+fn charge_an_account(leader: &mut Leader) {
+    leader.change(write("silo", &"g".repeat(70_000)));
+    for op in [append("silo", "!"), write("silo", "empty"), delete("silo")] {
+        let ancestors = KeyAncestors { key_ids: vec!["k-parent".into()], undo_account: 7 };
+        let result = leader.propose(&command(vec![op]).by_key("k-child").with_ancestors(ancestors));
+        assert_eq!(result.results[0].status(), OpStatus::OpOk);
+    }
+}
+
+fn erase_a_folder(leader: &mut Leader) {
+    let first = leader.change(write("attic/box/letter", "secret"));
+    leader.change(write("attic/box/letter", "blank"));
+    leader.finish(&range(Kind::EraseHistory, "attic/", |op| op.recursive = true));
+    assert!(leader.is_dropped("attic/box/letter", first));
+}
+
 #[test]
 #[ignore = "writes a file into the source tree"]
 fn record_the_next_release() {
@@ -178,6 +275,7 @@ fn record_the_next_release() {
     let (mut leader, mut follower) = (leader_after(&last), leader_after(&last).replica);
     let mut log = Log::default();
     for (name, workload) in WORKLOADS {
+        leader.version = if log.sections.is_empty() { SERVED_MIN } else { FORMATS.max };
         workload(&mut leader);
         let entries = std::mem::take(&mut leader.log);
         let answer_hash = answer_hash(&follower.apply(&entries));
