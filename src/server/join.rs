@@ -14,7 +14,6 @@ use ranch_cli::{build, output, prompt};
 use ranch_config::{Config, NodeConfig};
 use ranch_connection::local::LocalConfig;
 use ranch_connection::options::{AdminKeyArg, parse_secret};
-use ranch_net::tls::Security;
 use ranch_node::{JOINED_FILE, Joiner};
 use ranch_proto::api_key::Secret;
 use ranch_proto::join_token::{self, TokenError};
@@ -96,8 +95,7 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         own.id = id.0;
         by_certificate
     } else {
-        // Only its answer shows whether the cluster uses plain links.
-        Security::Loopback(loopback::load_with(&local.root, true).map_err(ServerError::from)?)
+        loopback::load(&local.root).map_err(ServerError::from)?
     };
     let request = Joiner {
         at,
@@ -111,9 +109,6 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
         version: build::name().to_owned(),
     };
     let joined = ranch_node::join(&request).await.map_err(ServerError::from)?;
-    if matches!(&request.security, Security::Loopback(key) if !key.has_met_plain()) {
-        loopback::mark(&own.data_dir);
-    }
     let (id, name) = (joined.id, own.name);
     output::line(&format!(
         "{name} is node {id} of {}; to start it again, run: ranch node --data-dir {} --name {name}",

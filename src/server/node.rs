@@ -21,7 +21,7 @@ use ranch_terminal::signals::{StopCause, StopSignals};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::certs::{join_secret, loopback};
+use super::certs::join_secret;
 use super::kept_port::KeptPort;
 use super::process::{ServerError, host_name};
 use super::{addresses, join, memberships, new_keys, router, standing, system_limits, tls};
@@ -133,7 +133,7 @@ pub async fn run_until(
         record: record.clone(),
         admin_key: Some(admin_key),
         version: build::name().to_owned(),
-        security: security.clone(),
+        security,
     };
     let mut stopping = std::pin::pin!(stopping);
     let mut running = tokio::select! {
@@ -142,9 +142,7 @@ pub async fn run_until(
         _ = &mut stopping => return Ok(()),
     };
     tracing::info!(node = node.id, name = %node.name, addr = %node.addr, "the node has started");
-    let (shards, data_dir) = (running.any_shards(), Some(node.data_dir.clone()));
-    let directory = Arc::clone(shards.directory());
-    tokio::spawn(loopback::follow(Arc::clone(&config), security, directory, data_dir));
+    let shards = running.any_shards();
     let (stop_router, stopped) = oneshot::channel();
     let mut embedded = JoinSet::new();
     let routing = async {

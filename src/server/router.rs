@@ -26,7 +26,7 @@ use ranch_terminal::signals::{StopCause, StopSignals};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::certs::{https_ca, join_secret, loopback};
+use super::certs::{https_ca, join_secret};
 use super::kept_port::{self, KeptPort};
 use super::process::{self, ServerError, host_name};
 use super::tls::{self, RouterTls};
@@ -101,14 +101,12 @@ pub async fn run(args: RouterArgs) -> Result<(), CliError> {
     let links = LinkOptions {
         http_port: port,
         settings: config.common_settings(),
-        ..link_options(security.clone())
+        ..link_options(security)
     };
     let identity = identity(links.boot, root.join(format!("notifications-{port}.json")));
     let shards = RemoteShards::start(&addresses(&config), links);
     let (links, shards) = (shards.links(), shards.into_any());
     tokio::spawn(super::addresses::follow(config.clone(), Arc::downgrade(&links)));
-    let directory = Arc::clone(shards.directory());
-    tokio::spawn(loopback::follow(Arc::new(config.clone()), security, directory, None));
     let is_excluded = AtomicBool::new(false);
     let stopped = async {
         tokio::select! {

@@ -39,7 +39,7 @@ fn open(
         None => (ROUTER_STEM, Identity::router(cluster)),
     };
     if config.uses_loopback_key() {
-        return Ok(loopback::load(config)?);
+        return Ok(loopback::load(&config.key_dir)?);
     }
     if !config.encrypts_links() {
         return Ok(Security::Plain);
@@ -64,7 +64,7 @@ pub fn load_and_watch(config: &Config, node: Option<&NodeConfig>) -> Result<Secu
         machine::create(dir)?;
     }
     if config.uses_loopback_key() {
-        loopback::create(config, node.map(|node| node.data_dir.as_path()))?;
+        loopback::create(config)?;
     }
     // A router reports the expiry until the files are renewed. A machine key does not need them.
     let security = open(config, node, node.is_none() || config.tls.identity_dir.is_some())?;

@@ -1,24 +1,17 @@
-//! The key of a cluster on loopback, and the end of the plain links that it had before.
+//! The key of a cluster on loopback.
 //!
 //! The key is `loopback.key` beside `admin.key`. It begins as a copy of the account's key, if the
 //! account has a home, so that processes with different data directories accept each other.
-//!
-//! Plain links need evidence of an old cluster: some node has data, and none has the marker. A node
-//! creates the marker before its data, or else when the cluster version allows it.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use ranch_cli::error::CliError;
 use ranch_config::Config;
 use ranch_net::tls::{LoopbackKey, Security, TlsError};
-use ranch_node::JOINED_FILE;
 use ranch_platform::atomic_file;
-use ranch_proto::directory::SharedDirectory;
-use ranch_proto::versions::Feature;
 use rcgen::KeyPair;
 use rustix::process::geteuid;
 
@@ -26,14 +19,10 @@ use super::files::KEY_MODE;
 use super::{authority, machine};
 
 const KEY_FILE: &str = "loopback.key";
-/// Marks the data directory of a node whose cluster uses no plain links.
-const MARKER_FILE: &str = "private-links";
 const READABLE_BY_ALL: u32 = 0o004;
-/// Time between two checks of the cluster version.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Creates the key, unless it exists. A node also marks its new data directory.
-pub fn create(config: &Config, data_dir: Option<&Path>) -> Result<(), CliError> {
+/// Creates the key, unless it exists.
+pub fn create(config: &Config) -> Result<(), CliError> {
     let path = config.key_dir.join(KEY_FILE);
     let shared = if path.exists() { None } else { account_key() };
     let created = atomic_file::create_private_dir(&config.key_dir)
@@ -47,19 +36,12 @@ pub fn create(config: &Config, data_dir: Option<&Path>) -> Result<(), CliError> 
         created?;
     }
     make_private(&path);
-    if let Some(dir) = data_dir.filter(|_| !is_old_cluster(config)) {
-        mark(dir);
-    }
     Ok(())
 }
 
-/// Loads the key. Without one, a tool can still reach the nodes of an old cluster.
-pub fn load(config: &Config) -> Result<Security, TlsError> {
-    load_with(&config.key_dir, is_old_cluster(config)).map(Security::Loopback)
-}
-
-/// As [`load`], with the key in `dir`.
-pub fn load_with(dir: &Path, allows_plain: bool) -> Result<Arc<LoopbackKey>, TlsError> {
+/// Loads the key in `dir`, or else the account's. A process without either gets a new key, so that
+/// its peers' refusal names the cause.
+pub fn load(dir: &Path) -> Result<Security, TlsError> {
     let path = dir.join(KEY_FILE);
     let unusable = |detail: String| TlsError::Unusable { path: path.clone(), detail };
     let key = match owner(&path) {
@@ -71,45 +53,7 @@ pub fn load_with(dir: &Path, allows_plain: bool) -> Result<Arc<LoopbackKey>, Tls
         Some(_) => Ok(machine::read_key(&path)?),
     };
     let key = machine::certify(dir, &key.map_err(|error| unusable(error.to_string()))?, None)?;
-    Ok(Arc::new(LoopbackKey::new(key, allows_plain)))
-}
-
-/// Ends plain links when the cluster version allows it. A node records that in its `data_dir`.
-pub async fn follow(
-    config: Arc<Config>,
-    security: Security,
-    directory: SharedDirectory,
-    data_dir: Option<PathBuf>,
-) {
-    let Security::Loopback(key) = security else { return };
-    while !directory.read().allows(Feature::PrivateLoopback) {
-        // A process that poses as a node could withhold the version.
-        if key.allows_plain() && is_marked(&config) {
-            key.end_plain();
-        }
-        tokio::time::sleep(CHECK_INTERVAL).await;
-    }
-    key.end_plain();
-    while data_dir.as_deref().is_some_and(|dir| !mark(dir)) {
-        tokio::time::sleep(CHECK_INTERVAL * 25).await;
-    }
-}
-
-/// Returns whether the marker exists. A full disk must not keep a node from starting.
-pub fn mark(data_dir: &Path) -> bool {
-    let path = data_dir.join(MARKER_FILE);
-    let written = machine::create_once(&path, "", KEY_MODE);
-    written.inspect_err(|error| tracing::warn!("{error}")).is_ok()
-}
-
-fn is_marked(config: &Config) -> bool {
-    config.nodes.iter().any(|node| node.data_dir.join(MARKER_FILE).exists())
-}
-
-/// Looks for data first, because a new node creates its marker first.
-fn is_old_cluster(config: &Config) -> bool {
-    let has_data = |dir: &Path| ["log", JOINED_FILE].iter().any(|name| dir.join(name).exists());
-    config.nodes.iter().any(|node| has_data(&node.data_dir)) && !is_marked(config)
+    Ok(Security::Loopback(Arc::new(LoopbackKey::new(key))))
 }
 
 /// A copy or a restore may have opened the key to all accounts. A group's access is deliberate.

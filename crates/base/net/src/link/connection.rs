@@ -77,8 +77,6 @@ pub struct Connection {
     faults: FaultReporter,
     /// Present on an outgoing connection. A node checks its callers itself, and tells them why.
     revocations: Option<Revocations>,
-    /// Present on a plain connection that must end when this key allows none.
-    tolerated_by: Option<Arc<LoopbackKey>>,
     /// Present on a framed link.
     pub(super) pace: Option<Arc<Mutex<Pace>>>,
 }
@@ -173,49 +171,35 @@ async fn with_timeout<T>(
 
 impl Connection {
     fn new(stream: Stream, caller: Caller, tls_byte: Option<u8>, faults: FaultReporter) -> Self {
-        let (revocations, tolerated_by, pace) = (None, None, None);
-        Self { stream, caller, first_tls_byte: tls_byte, faults, revocations, tolerated_by, pace }
+        let (revocations, pace) = (None, None);
+        Self { stream, caller, first_tls_byte: tls_byte, faults, revocations, pace }
     }
 
-    /// Connects with the loopback key, or in plain text if the peer has no TLS and that is allowed.
     async fn dial_loopback(
         addr: &str,
-        key: &Arc<LoopbackKey>,
+        key: &LoopbackKey,
         round_trip: Duration,
         faults: FaultReporter,
     ) -> io::Result<Self> {
         let stream = connect(addr, round_trip).await?;
         let caller = Caller { addr: stream.peer_addr().ok(), ..Caller::default() };
-        let error = match client_handshake(stream, key.client(), round_trip).await {
-            Ok(stream) => return Ok(Self::new(tls_stream(stream), caller, None, faults)),
-            Err(error) => error,
-        };
-        // A node without TLS may close the connection before it sends anything.
-        let is_closed = explain_io(&error).is_none() && error.kind() != io::ErrorKind::TimedOut;
-        if !key.allows_plain() || !(is_closed || lacks_tls(&error)) {
-            let error = if lacks_tls(&error) { peer_fault(NO_LOOPBACK_KEY) } else { error };
-            return Err(faults.report(error));
-        }
-        let stream = plain_stream(connect(addr, round_trip).await?);
-        key.note_plain();
-        Ok(Self { tolerated_by: Some(Arc::clone(key)), ..Self::new(stream, caller, None, faults) })
+        let stream = client_handshake(stream, key.client(), round_trip).await.map_err(|error| {
+            faults.report(if lacks_tls(&error) { peer_fault(NO_LOOPBACK_KEY) } else { error })
+        })?;
+        Ok(Self::new(tls_stream(stream), caller, None, faults))
     }
 
     async fn accept_loopback(
         stream: TcpStream,
-        key: &Arc<LoopbackKey>,
+        key: &LoopbackKey,
         faults: FaultReporter,
     ) -> io::Result<Self> {
         let caller = Caller { addr: stream.peer_addr().ok(), ..Caller::default() };
-        if stream.peek().await?.ok_or(io::ErrorKind::UnexpectedEof)? == TLS_HANDSHAKE {
-            let (stream, _) = server_handshake(stream, |_| key.server(), &faults).await?;
-            return Ok(Self::new(tls_stream(stream), caller, None, faults));
-        }
-        if !key.allows_plain() {
+        if stream.peek().await?.ok_or(io::ErrorKind::UnexpectedEof)? != TLS_HANDSHAKE {
             return Err(faults.report(peer_fault(NO_LOOPBACK_KEY)));
         }
-        let plain = Self::new(plain_stream(stream), caller, None, faults);
-        Ok(Self { tolerated_by: Some(Arc::clone(key)), ..plain })
+        let (stream, _) = server_handshake(stream, |_| key.server(), &faults).await?;
+        Ok(Self::new(tls_stream(stream), caller, None, faults))
     }
 
     /// Connects to `addr`. With TLS, it checks that the peer is `node`, or any node of the ranch if
@@ -257,9 +241,6 @@ impl Connection {
 
     /// Precedes every read and write, so that a revocation also ends open streams and transfers.
     fn check_revocations(&self) -> io::Result<()> {
-        if self.tolerated_by.as_ref().is_some_and(|key| !key.allows_plain()) {
-            return Err(peer_fault(NO_LOOPBACK_KEY));
-        }
         match (&self.revocations, self.caller.certificate) {
             (Some(all), Some(id)) if all.read().contains(&id.0[..]) => {
                 // Not logged as a fault, because it needs no remedy.
