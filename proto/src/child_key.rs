@@ -20,7 +20,6 @@ use crate::pattern::{self, FolderOverlap, Pattern};
 use crate::schema::meta_refusal::Code;
 use crate::schema::{KeyRecord, RevokeDescendant, Role, ScopeRule, record::Entity};
 use crate::scope::RULES_MAX;
-use crate::versions::Feature;
 
 /// Maximum valid child keys of one tenant.
 pub const KEYS_MAX: usize = 100;
@@ -162,7 +161,7 @@ pub fn add<'a>(
         erases_history: request.erases_history,
         inherits_expiry: request.expires_ms.is_none()
             && parent.expires_ms.is_some()
-            && directory.allows(Feature::InheritedExpiry),
+            && directory.marks_inherited_expiries(),
         ..KeyRecord::default()
     };
     let others = || directory.all_keys_of(&parent.tenant);

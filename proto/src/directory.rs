@@ -285,7 +285,7 @@ impl Directory {
     /// return: otherwise, a lower number could not be undone.
     #[must_use]
     pub fn nodes_for_replicas(&self) -> usize {
-        let counts_lost = self.allows(Feature::Healing);
+        let counts_lost = self.has_healing();
         self.nodes.values().filter(|node| !node.leaving && (counts_lost || !node.lost)).count()
     }
 

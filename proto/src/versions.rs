@@ -21,6 +21,8 @@
 //!    another process.
 //! 3. Code that applies log entries must not use the cluster version that this process knows,
 //!    because all replicas must do the same. It asks the format of the entry.
+//! 4. If the feature fixes a loss or a leak, add it to [`FIXES`]. Let it cover only the part of the
+//!    fix that needs the format, so that the rest protects users during the rollback day.
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,22 +33,24 @@ use crate::refusal::ShardError;
 use crate::schema::{Recover, Versions};
 
 /// Formats that this binary opens and replays.
-pub const FORMATS: VersionRange = VersionRange { min: 1, max: 10 };
+pub const FORMATS: VersionRange = VersionRange { min: 1, max: 11 };
 /// The oldest cluster version at which this binary serves clients: that of the previous release.
-pub const SERVED_MIN: u32 = 9;
+pub const SERVED_MIN: u32 = 10;
 /// Protocols that this binary supports.
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
+/// The fixes of losses and leaks that need a new format, each with its [`Feature::since`]. Below
+/// that cluster version, the status shows the text.
+pub const FIXES: &[(u32, &str)] = &[];
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
     ErasureRights,
     /// A change of access makes scheduled backups due, and reaches restores that have begun.
     /// A recovery ends the lost nodes' admin keys even without machine keys.
     EndedAccess,
-    /// The meta group records the revision of each tenant's last archive.
-    ArchivedRevisions,
     /// The meta group records the id of each backup repository, and whether it is unencrypted.
     RepositoryIds,
     /// A touch of a missing scroll leaves its idempotency key unused.
@@ -57,20 +61,12 @@ pub enum Feature {
     RecursiveErasure,
     /// The changes of a folder move record the folder's old and new path.
     FolderMoves,
-    /// An undo by key moves back the scrolls that others have edited since the key moved them.
-    ReturnedEdits,
-    /// A move can list single scrolls and their new addresses.
-    ListedMoves,
-    /// The processes of a cluster on loopback accept only their account's key.
-    PrivateLoopback,
     /// A listed node can get its first machine key from a member, and another after a readmission.
     Readmission,
     /// The meta group stores the delay after which dead nodes are replaced, and a pause.
     Healing,
     /// The meta group stores its refusals as codes, without their words.
     RefusalCodes,
-
-    // Every served cluster has these. They remain to replay older entries and read older data.
     /// Changes record their key's ancestors. An undo by key reverses expiries, and merges texts.
     CompleteUndo,
     /// Keys can have successors, a revocation names its descendants, and old revoked child keys are
@@ -167,15 +163,11 @@ impl Feature {
         match self {
             Self::ErasureRights
             | Self::EndedAccess
-            | Self::ArchivedRevisions
             | Self::RepositoryIds
             | Self::RefusedTouches
             | Self::InheritedExpiry
             | Self::RecursiveErasure
             | Self::FolderMoves
-            | Self::ReturnedEdits
-            | Self::ListedMoves
-            | Self::PrivateLoopback
             | Self::Healing
             | Self::RefusalCodes
             | Self::Readmission => 10,

@@ -49,4 +49,24 @@ impl Directory {
     pub fn has_backup_turns(&self) -> bool {
         self.allows(Feature::BackupTurns)
     }
+
+    /// Whether ended access is recorded for backups, restores and recoveries.
+    pub fn records_ended_access(&self) -> bool {
+        self.allows(Feature::EndedAccess)
+    }
+
+    /// Whether a child key records that it has inherited its expiry.
+    pub fn marks_inherited_expiries(&self) -> bool {
+        self.allows(Feature::InheritedExpiry)
+    }
+
+    /// Whether a listed node can get a machine key from a member.
+    pub fn readmits_nodes(&self) -> bool {
+        self.allows(Feature::Readmission)
+    }
+
+    /// Whether the meta group stores the settings of healing, and expects lost nodes to return.
+    pub fn has_healing(&self) -> bool {
+        self.allows(Feature::Healing)
+    }
 }

@@ -52,11 +52,6 @@ fn message(name: &str, healing: &schema::NodeHealing) -> String {
             "{name} has vanished together with other nodes, as in a network failure; its \
              replacement starts {when}"
         ),
-        Step::Paused if healing.in_s.is_none() => {
-            format!(
-                "{name} is away and drained; `ranch node undrain {name}` lets others replace it"
-            )
-        }
         Step::Paused => format!("{name} is away; its replacement starts after the pause, {when}"),
         Step::Off => format!(
             "{name} is away, but healing is off; `ranch cluster set --replace-dead-after 10m` \

@@ -12,7 +12,6 @@ use ranch_proto::schema::{
     self, GetScroll, RangeOp, ReadRequest, ScanScrolls, op, read_reply, read_request,
 };
 use ranch_proto::scope::{RULES_MAX, Scope};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Coordinate, Pattern};
 use ranch_search::has_embed_property;
 
@@ -64,8 +63,7 @@ pub fn check_count(rules: usize) -> Result<(), ApiError> {
 pub fn may_return_edited(call: &Call<'_>, caller: &Caller) -> bool {
     let directory = call.app.directory().read();
     let tenant = directory.tenants.get(&caller.tenant);
-    directory.allows(Feature::ReturnedEdits)
-        && tenant.is_some_and(|it| it.embeddings_exclude.is_empty())
+    tenant.is_some_and(|it| it.embeddings_exclude.is_empty())
 }
 
 /// Refuses a move or copy that takes an excluded scroll to a place that is not excluded.

@@ -20,7 +20,6 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     Idempotency, ListedMoves, OpStatus, RangeOp, RangeProgress, listed_moves,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Command, Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
@@ -216,16 +215,6 @@ impl Operation {
         caller: &Caller,
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
-        if self.op.recursive && !call.app.directory().read().allows(Feature::RecursiveErasure) {
-            let reason = "a recursive erasure needs cluster version 10; nothing was erased. \
-                          Upgrade all nodes first, or erase each scroll";
-            return Err(ApiError::NotNow { reason: reason.to_owned() });
-        }
-        if self.op.listed.is_some() && !call.app.directory().read().allows(Feature::ListedMoves) {
-            let reason = "a list of moves needs cluster version 10; nothing was moved. Upgrade \
-                          all nodes first, or move each scroll";
-            return Err(ApiError::NotNow { reason: reason.to_owned() });
-        }
         let is_erasure = self.op.kind() == Kind::EraseHistory;
         if is_erasure && caller.shard.undo_account(&call.app.directory().read()) > 0 {
             return Err(ApiError::CannotErase);

@@ -244,7 +244,7 @@ syntax::routes! {
         POST     Writes [Current, Ignored] verify::COMPARE     => verify::respond(call);
     "admin/cluster/nodes/{id}/drain"         [Serves,  Zero,   Never]
         POST     Writes [Current, SMALL]   lifecycle::DRAIN    => lifecycle::drain(call, id, true);
-    "admin/cluster/nodes/{id}/readmit"       [Serves,  Zero,   Never]
+    "admin/cluster/nodes/{id}/readmit"       [Waits,   Zero,   Never]
         POST     Writes [Current, SMALL]   lifecycle::READMIT  => lifecycle::readmit(call, id);
     "admin/cluster/nodes/{id}/undrain"       [Serves,  Zero,   Never]
         POST     Writes [Current, SMALL]   lifecycle::UNDRAIN  => lifecycle::drain(call, id, false);

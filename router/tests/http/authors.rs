@@ -1,6 +1,5 @@
 //! Differences and restores of one key's changes. The model covers their combinations.
 
-use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
 use crate::child_keys;
@@ -101,7 +100,11 @@ async fn an_author_is_never_ignored() {
 #[tokio::test]
 async fn an_undo_never_leaves_two_copies_of_a_moved_note() {
     let (router, will, anna) = with_anna().await;
-    router.set_version(Feature::ReturnedEdits.since() - 1);
+    // With an exclusion, an edited scroll may not move back.
+    router
+        .patch_tenant("will", json!({"embeddings_exclude": [{"in": "diary/"}]}))
+        .await
+        .with_status(200);
     for (client, request) in [
         (&will, "PUT write/notes/edited old"),
         (&will, "PUT write/notes/outside old"),

@@ -217,10 +217,6 @@ async fn erasing_is_a_right_that_a_parent_gives() {
     }
     send(&will, "GET read/note?at=1").await.is(200, "old");
     succeed(&eraser, "DELETE history/note").await;
-
-    router.set_version(Feature::ErasureRights.since() - 1);
-    request(&will, &trusted).await.says(409, "cluster version 10");
-    succeed(&agent, "DELETE history/note").await;
 }
 
 #[tokio::test]
@@ -250,20 +246,17 @@ async fn a_key_and_its_children_share_their_room_in_the_history() {
 }
 
 #[tokio::test]
-async fn an_agent_with_a_login_has_its_own_identity_at_every_version() {
-    for version in [Feature::CompleteUndo.since(), Feature::ErasureRights.since()] {
-        let (router, will) = Router::with_client(WILL).await;
-        router.set_version(version);
-        let (laptop, _) = create(&router, &will, json!({"label": "laptop"})).await;
-        for (login, by) in [(&will, "mcp"), (&laptop, "laptop"), (&laptop, "id")] {
-            succeed(&will, "PUT write/mine hay").await;
-            succeed(&login.with("x-ranch-agent", "mcp"), "PUT write/note wrong").await;
-            let version = &succeed(&will, "GET history/note").await.json()["results"][0];
-            assert_eq!(version["key_label"], "mcp");
-            let by = if by == "id" { version["key_id"].as_str().unwrap() } else { by };
-            succeed(&will, &format!("POST restore/*?recursive=true&at=0&by={by}")).await;
-            assert_eq!(send(&will, "GET read/note").await.status, 404);
-            send(&will, "GET read/mine").await.is(200, "hay");
-        }
+async fn an_agent_with_a_login_has_its_own_identity() {
+    let (router, will) = Router::with_client(WILL).await;
+    let (laptop, _) = create(&router, &will, json!({"label": "laptop"})).await;
+    for (login, by) in [(&will, "mcp"), (&laptop, "laptop"), (&laptop, "id")] {
+        succeed(&will, "PUT write/mine hay").await;
+        succeed(&login.with("x-ranch-agent", "mcp"), "PUT write/note wrong").await;
+        let version = &succeed(&will, "GET history/note").await.json()["results"][0];
+        assert_eq!(version["key_label"], "mcp");
+        let by = if by == "id" { version["key_id"].as_str().unwrap() } else { by };
+        succeed(&will, &format!("POST restore/*?recursive=true&at=0&by={by}")).await;
+        assert_eq!(send(&will, "GET read/note").await.status, 404);
+        send(&will, "GET read/mine").await.is(200, "hay");
     }
 }

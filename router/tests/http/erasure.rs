@@ -289,11 +289,7 @@ async fn an_erasure_that_may_mean_something_else_is_refused() {
         let request = format!("DELETE history/{target}?recursive=true");
         send(&scoped, &request).await.says(403, "scope");
     }
-    let version = Feature::RecursiveErasure.since();
-    router.set_version(version - 1);
-    send(&client, "DELETE history/users?recursive=true").await.says(409, "cluster version 10");
     send(&client, "DELETE history/users/103").await.says(409, "is a folder");
-    router.set_version(version);
     assert_eq!(erase(&client, "users/103?recursive=false").await, "users/103 1");
     assert_eq!(erase(&scoped, "users/103/deep?recursive=true").await, "users/103/deep/b 1");
     assert_eq!(texts(&client, "users/103/a").await, "public secret");

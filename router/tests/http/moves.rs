@@ -1,6 +1,5 @@
 //! `moves`: many single scrolls move in one request, all or none.
 
-use ranch_proto::versions::Feature;
 use serde_json::{Value, json};
 
 use crate::support::{Router, WILL, send, succeed};
@@ -56,7 +55,5 @@ async fn one_impossible_move_refuses_the_list() {
     }
     send(&client, &request::<&str>([])).await.says(400, "1 to 1000");
     send(&client, r#"POST moves {"moves":[{"from":"a"}]}"#).await.says(400, "missing field");
-    router.set_version(Feature::ListedMoves.since() - 1);
-    send(&client, &request([("a", "new")])).await.says(409, "cluster version 10");
     assert_eq!(succeed(&client, "GET read/a").await.text(), "1");
 }

@@ -241,19 +241,17 @@ async fn a_folder_move_is_recorded_and_shown_only_for_keys_with_both_folders() {
     let router = Router::start().await;
     let rules = json!([{"in": "a/"}, {"in": "b/"}, {"in": "c/x"}]);
     let (will, (anna, _)) = (router.client(WILL), add_key(&router, rules).await);
-    send(&will, "PUT write/z/x hay").await;
+    send(&will, "PUT write/a/x hay").await;
     // The key, the folders, and whether the changes name them for the owner and for Anna.
-    for (version, client, from, to, is_shown) in [
-        (Feature::FolderMoves.since() - 1, &will, "z/", "a/", [false, false]),
-        (Feature::FolderMoves.since(), &anna, "a/", "b/", [true, true]),
-        (Feature::FolderMoves.since(), &anna, "b/", "c/", [false, false]),
-        (Feature::FolderMoves.since(), &will, "c/", "a/", [true, false]),
-        (Feature::FolderMoves.since(), &will, "a/x", "b/x", [false, false]),
-        (Feature::FolderMoves.since(), &will, "b/*", "a/", [false, false]),
-        (Feature::FolderMoves.since(), &will, "/a/*", "b/", [false, false]),
-        (Feature::FolderMoves.since(), &will, "b/", "secret/", [true, false]),
+    for (client, from, to, is_shown) in [
+        (&anna, "a/", "b/", [true, true]),
+        (&anna, "b/", "c/", [false, false]),
+        (&will, "c/", "a/", [true, false]),
+        (&will, "a/x", "b/x", [false, false]),
+        (&will, "b/*", "a/", [false, false]),
+        (&will, "/a/*", "b/", [false, false]),
+        (&will, "b/", "secret/", [true, false]),
     ] {
-        router.set_version(version);
         let revision = will.get("/api/v2/watch?from=0&wait=0").await.json()["revision"].clone();
         let target = format!("/api/v2/watch?from={revision}&wait=10");
         // Waiting watchers share a feed, and later ones read from the shard.

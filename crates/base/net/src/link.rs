@@ -164,7 +164,7 @@ impl LinkOptions {
         let settings = self.settings.clone().into_iter().collect();
         let caller = Some(Watcher { node, version, boot, format_max, http_port, settings });
         let cluster_id = self.cluster_id.read().clone();
-        WatchRequest { epoch, cluster_id, caller, accepts_pages: true, ..WatchRequest::default() }
+        WatchRequest { epoch, cluster_id, caller, ..WatchRequest::default() }
     }
 }
 

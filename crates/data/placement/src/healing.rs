@@ -11,7 +11,6 @@ use ranch_proto::schema::{
     HealingStatus, Loads, MarkNodeLost, NodeHealing, NodeRecord, PlanShards, ShardGoal,
     ShardRecord, meta_command::Action, node_healing::Step,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId};
 
 use super::shard_moves::{has_majority, next_commands, plan};
@@ -147,10 +146,7 @@ impl Healer<'_> {
         };
         let left = delay.saturating_sub(self.view.presences.of(NodeId(node.id)).lasted);
         let extend = |(step, pause): (Step, Option<Duration>)| (step, pause.map(|it| it.max(left)));
-        // Older cluster versions cannot store a pause, so a drain announces maintenance there.
-        let is_maintained = node.draining && !self.directory.allows(Feature::Healing);
-        let hold = self.hold().or_else(|| is_maintained.then_some((Step::Paused, None)));
-        hold.map_or((step, Some(left)), extend)
+        self.hold().map_or((step, Some(left)), extend)
     }
 
     /// Whether a node has vanished together with a third of all nodes, or with its whole zone. The

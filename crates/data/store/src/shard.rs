@@ -98,7 +98,6 @@ use ranch_proto::schema::{
     self, CommandResult, OpResult, OpStatus, Overtaken, RangeOp, ShardEntry, StageCommit,
     TenantCalls, op::Kind as OpKind,
 };
-use ranch_proto::versions::Feature;
 use range::RangeHandler;
 use repeats::repeat_answer;
 pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
@@ -754,7 +753,7 @@ fn has_changed_something(command: &Command, results: &[OpResult], format: Format
     command.ops().iter().zip(results).any(|(op, result)| {
         // The router answers this with 404.
         let is_missing = op.kind == i32::from(OpKind::Touch) && result.revision == 0;
-        let is_refused = result.status != OK || is_missing && format.has(Feature::RefusedTouches);
+        let is_refused = result.status != OK || is_missing && format.refuses_missing_touches();
         op.kind != i32::from(OpKind::Read) && !is_refused
     })
 }

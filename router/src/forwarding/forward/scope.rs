@@ -19,7 +19,6 @@ use ranch_proto::schema::{
     range_op, read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
-use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind, Coordinate, Directory, Pattern, Shards};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -81,7 +80,7 @@ impl TenantLocation {
         let key = self.key.and_then(|key| directory.key_by_hash(&key.hash));
         let lineage = key.into_iter().flat_map(|key| once(key).chain(directory.ancestors(key)));
         let payer = lineage.take_while(|key| !key.may_erase()).last();
-        if (payer.is_none() && !self.is_agent) || !directory.allows(Feature::ErasureRights) {
+        if payer.is_none() && !self.is_agent {
             return 0;
         }
         let id = self.author_id(payer.or(key).map_or("", |key| &key.key_id));

@@ -14,7 +14,6 @@ use ranch_api::admin::{NodeResponse, TransferResponse};
 use ranch_proto::schema::{
     DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{GroupId, NodeId};
 use serde::Deserialize;
 
@@ -74,10 +73,6 @@ pub async fn remove(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
 
 /// Lets the join secret admit a dead node once more.
 pub async fn readmit(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
-    if !call.app.directory().read().allows(Feature::Readmission) {
-        let reason = "a readmission needs cluster version 10: finish the upgrade".to_owned();
-        return Err(ApiError::NotNow { reason });
-    }
     let node = propose_for_node(call, Action::ReadmitNode, "readmit node", id).await?;
     Ok(response::json(StatusCode::OK, &node_response(call, node)))
 }

@@ -192,15 +192,12 @@ fn ceph_a_pause_ends_by_itself_and_off_does_not() {
 }
 
 #[test]
-fn a_drain_postpones_a_replacement_only_while_no_pause_can_be_stored() {
-    for (version, draining, waits) in [(9, true, true), (9, false, false), (10, true, false)] {
-        let mut world = World::new("----");
-        world.cluster().version = version;
-        world.directory.nodes.get_mut(&NodeId(4)).unwrap().draining = draining;
-        world.dead.insert(4);
-        world.run(40);
-        assert_eq!(world.step(4), Some((if waits { Step::Paused } else { Step::Replaced }, None)));
-    }
+fn a_drain_does_not_postpone_a_replacement() {
+    let mut world = World::new("----");
+    world.directory.nodes.get_mut(&NodeId(4)).unwrap().draining = true;
+    world.dead.insert(4);
+    world.run(40);
+    assert_eq!(world.step(4), Some((Step::Replaced, None)));
 }
 
 #[test]

@@ -67,14 +67,23 @@ fn as_understood(mut action: Action, lacks: impl Fn(Feature) -> bool) -> Result<
                 }
             }
         }
-        Action::RestoreTenant(restore) if lacks(Feature::KeySuccessors) => {
+        Action::RestoreTenant(restore) => {
             if lacks(Feature::ChildKeys) {
                 restore.child_keys.clear();
                 restore.keys.iter_mut().for_each(|key| key.manages_keys = None);
             }
             for key in restore.keys.iter_mut().chain(&mut restore.child_keys) {
-                key.from_file = false;
+                key.from_file &= !lacks(Feature::KeySuccessors);
+                key.inherits_expiry &= !lacks(Feature::InheritedExpiry);
+                key.erases_history.take_if(|_| lacks(Feature::ErasureRights));
             }
+        }
+        Action::ReadmitNode(_) if lacks(Feature::Readmission) => return Err(Code::NoAction(())),
+        Action::BackupResult(result) if lacks(Feature::RepositoryIds) => {
+            (result.repository_id, result.unencrypted) = Default::default();
+        }
+        Action::ChangeCluster(change) if lacks(Feature::Healing) => {
+            (change.replace_dead_after_s, change.pause_healing_s) = (None, None);
         }
         _ => {}
     }

@@ -129,6 +129,21 @@ impl Format {
         self.has(Feature::ErasureAcrossMoves)
     }
 
+    /// Whether an erasure can select its scrolls by a pattern.
+    pub(crate) const fn erases_recursively(self) -> bool {
+        self.has(Feature::RecursiveErasure)
+    }
+
+    /// Whether the changes of a folder move record the folder's old and new path.
+    pub(crate) const fn records_folder_moves(self) -> bool {
+        self.has(Feature::FolderMoves)
+    }
+
+    /// Whether a touch of a missing scroll leaves its idempotency key unused.
+    pub(crate) const fn refuses_missing_touches(self) -> bool {
+        self.has(Feature::RefusedTouches)
+    }
+
     /// Whether a recovery leaves the totals of purged tenants empty.
     pub(crate) const fn recovery_skips_purged(self) -> bool {
         self.has(Feature::LossMarks)

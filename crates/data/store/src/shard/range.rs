@@ -28,7 +28,6 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     CancelOperation, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress,
 };
-use ranch_proto::versions::Feature;
 
 use super::dedup::DedupWindow;
 use super::idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
@@ -259,7 +258,7 @@ impl RangeHandler<'_> {
         if op.kind() == Kind::EraseHistory {
             let format = self.executor.format();
             if (!scope.is_all() && !format.erases_across_moves())
-                || (op.recursive && !format.has(Feature::RecursiveErasure))
+                || (op.recursive && !format.erases_recursively())
             {
                 return Ok(None);
             }

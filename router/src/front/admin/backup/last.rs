@@ -4,7 +4,6 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{self, BackupTrigger, LastBackup};
 use ranch_proto::schema::{BackupResult, meta_command::Action};
-use ranch_proto::versions::Feature;
 
 use super::schedules::check_name;
 use crate::cluster::backup;
@@ -22,12 +21,11 @@ pub async fn report(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError>
     let mut result = BackupResult { stored, failure, damaged_chunks, ..BackupResult::default() };
     if let Some(name) = given.repository {
         result.repository = check_name("repository", Some(&name))?;
-        let stores_ids = call.app.directory().read().allows(Feature::RepositoryIds);
-        if let Some(id) = given.repository_id.filter(|_| stores_ids) {
+        if let Some(id) = given.repository_id {
             result.repository_id = check_name("repository_id", Some(&id))?;
             result.on_node_disk = given.on_node_disk;
         }
-        result.unencrypted = given.unencrypted && stores_ids;
+        result.unencrypted = given.unencrypted;
         result.from_timer = trigger == Some(BackupTrigger::Timer);
         result.scheduled = trigger == Some(BackupTrigger::Schedule);
     }

@@ -10,7 +10,6 @@ use ranch_placement::{
 };
 use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::schema::{ChangeCluster, NewShard, Sizing, meta_command::Action};
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, GroupId, NodeId};
 
 use super::{check_space, propose};
@@ -29,11 +28,8 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
         return Err(ChildKeyError::Version.into());
     }
     let changes_healing = changes.replace_dead_after_s.or(changes.pause_healing_s).is_some();
-    if changes_healing && !call.app.directory().read().allows(Feature::Healing) {
-        let reason = "changing or pausing healing needs cluster version 10. Until then, run \
-                      `ranch node drain NAME` to keep a node from being replaced, or set \
-                      [placement] replace_dead_after_s on every node";
-        return Err(ApiError::NotNow { reason: reason.to_owned() });
+    if changes_healing && !call.app.directory().read().has_healing() {
+        return Err(ApiError::UpgradePending { at: call.app.directory().read().version() });
     }
     let survey = call.app.survey().await;
     let new_shards = plan_shards(&call.app.directory().read(), &survey, changes);

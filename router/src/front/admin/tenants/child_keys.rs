@@ -52,7 +52,7 @@ pub async fn add(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Res
         label: label(call, caller, new.label)?,
         parent,
         manages_keys: new.manages_keys.then_some(true),
-        erases_history: keys::erasure_right(call, new.erases_history.then_some(true), role)?,
+        erases_history: keys::erasure_right(new.erases_history.then_some(true), role)?,
         ..keys::new_key(call, &caller.tenant, &secret, stored_role)?
     };
     // The time may have passed since the first attempt, so its error must not hide that result.

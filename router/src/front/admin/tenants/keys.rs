@@ -11,7 +11,6 @@ use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::Action, record};
-use ranch_proto::versions::Feature;
 
 use super::{TENANT_ID, input, propose, record_of};
 use crate::describe::{Description, Parameter, STRING, argument, json, query};
@@ -79,25 +78,16 @@ fn addition(
         label: new.label.map(label).transpose()?.unwrap_or_default(),
         expires_ms: new.expires_at.as_deref().map(expiry).transpose()?,
         manages_keys: new.manages_keys,
-        erases_history: erasure_right(call, new.erases_history, new.role)?,
+        erases_history: erasure_right(new.erases_history, new.role)?,
         ..new_key(call, tenant, secret, role)?
     }))
 }
 
 /// Checks a request that overrides whether a new key may erase history.
-pub(super) fn erasure_right(
-    call: &Call<'_>,
-    wanted: Option<bool>,
-    role: KeyRole,
-) -> Result<Option<bool>, ApiError> {
+pub(super) fn erasure_right(wanted: Option<bool>, role: KeyRole) -> Result<Option<bool>, ApiError> {
     if wanted == Some(true) && role != KeyRole::Rw {
         let expected = "false for a key that may not write";
         return Err(ApiError::BadParameter { field: "erases_history", expected });
-    }
-    if wanted.is_some() && !call.app.directory().read().allows(Feature::ErasureRights) {
-        let reason = "all keys that write may erase history until cluster version 10; upgrade all \
-                      nodes first, or omit this right";
-        return Err(ApiError::NotNow { reason: reason.to_owned() });
     }
     Ok(wanted)
 }
@@ -185,7 +175,7 @@ pub(super) fn key_info(directory: &Directory, key: &KeyRecord) -> Key {
         created: date::rfc3339(key.created_ms),
         manages_keys: key.is_manager(),
         erases_history: matches!(key.role(), Role::ReadWrite | Role::ScopedReadWrite)
-            && (key.may_erase() || !directory.allows(Feature::ErasureRights)),
+            && key.may_erase(),
         parent: directory.ancestors(key).next().map(|parent| parent.key_id.clone()),
     }
 }

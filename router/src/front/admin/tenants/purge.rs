@@ -11,9 +11,8 @@ use std::time::Duration;
 use http::StatusCode;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
-    MetaCommand, MetaStatus, PatchTenant, SetSecret, TenantRecord, meta_command::Action,
+    MetaCommand, MetaStatus, PatchTenant, TenantRecord, meta_command::Action,
 };
-use ranch_proto::versions::Feature;
 use ranch_proto::{Directory, RequestId};
 
 use super::{State, TenantStatus, change, propose_for_tenant};
@@ -26,8 +25,6 @@ const DISABLING: Duration = Duration::from_secs(1);
 /// The setting with the archives that were taken before tenants' records could hold a revision. It
 /// is a JSON object with the revision for each [`early_key`].
 const EARLY_ARCHIVES: &str = "early-archives";
-/// Maximum attempts to record an archive while others change that setting.
-const ATTEMPTS_MAX: usize = 20;
 
 /// Starts the deletion and waits for its end (200). If it takes longer than a request may, it
 /// continues in the background (202).
@@ -74,7 +71,7 @@ async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
 fn archived_revision(app: &App, tenant: &TenantRecord) -> Option<u64> {
     let directory = app.directory().read();
     let recorded = directory.tenants.get(&tenant.id)?.archived_revision;
-    recorded.or_else(|| early_archives(&directory).0.get(&early_key(tenant)).copied())
+    recorded.or_else(|| early_archives(&directory).get(&early_key(tenant)).copied())
 }
 
 /// Records the revision of a complete download, unless the tenant has a record already.
@@ -95,43 +92,24 @@ pub(super) async fn store_revision(
     tenant: &TenantRecord,
     revision: u64,
 ) -> Result<(), ForwardError> {
-    for _ in 0..ATTEMPTS_MAX {
-        let action = Some(recording(&app.directory().read(), tenant, revision));
-        let request_id = RequestId::random_bytes();
-        let command = MetaCommand { request_id, action, ..MetaCommand::default() };
-        let status = app.forward.meta(command).await?.status();
-        match status {
-            MetaStatus::MetaOk => return Ok(()),
-            MetaStatus::MetaExists => app.catch_up().await?,
-            _ => break,
-        }
+    let values = TenantRecord { archived_revision: Some(revision), ..TenantRecord::default() };
+    let action = Some(Action::PatchTenant(PatchTenant {
+        id: tenant.id.clone(),
+        fields: vec![Field::ArchivedRevision.into()],
+        values: Some(values),
+    }));
+    let request_id = RequestId::random_bytes();
+    let command = MetaCommand { request_id, action, ..MetaCommand::default() };
+    match app.forward.meta(command).await?.status() {
+        MetaStatus::MetaOk => Ok(()),
+        _ => Err(ForwardError::Unavailable),
     }
-    Err(ForwardError::Unavailable)
 }
 
-/// The change that records an archive's revision at the current cluster version.
-fn recording(directory: &Directory, tenant: &TenantRecord, revision: u64) -> Action {
-    if directory.allows(Feature::ArchivedRevisions) {
-        let values = TenantRecord { archived_revision: Some(revision), ..TenantRecord::default() };
-        return Action::PatchTenant(PatchTenant {
-            id: tenant.id.clone(),
-            fields: vec![Field::ArchivedRevision.into()],
-            values: Some(values),
-        });
-    }
-    let (mut early, setting_revision) = early_archives(directory);
-    early.insert(early_key(tenant), revision);
-    Action::SetSecret(SetSecret {
-        name: EARLY_ARCHIVES.to_owned(),
-        value: serde_json::to_vec(&early).unwrap_or_default().into(),
-        if_revision: Some(setting_revision),
-    })
-}
-
-/// The value of [`EARLY_ARCHIVES`], and that setting's revision.
-fn early_archives(directory: &Directory) -> (BTreeMap<String, u64>, u64) {
-    let stored = directory.secrets.get(EARLY_ARCHIVES).cloned().unwrap_or_default();
-    (serde_json::from_slice(&stored.value).unwrap_or_default(), stored.revision)
+/// The value of [`EARLY_ARCHIVES`].
+fn early_archives(directory: &Directory) -> BTreeMap<String, u64> {
+    let stored = directory.secrets.get(EARLY_ARCHIVES);
+    stored.and_then(|it| serde_json::from_slice(&it.value).ok()).unwrap_or_default()
 }
 
 /// Identifies a tenant. All tenants from 0.1.0 have generation 0, so only those need their id,

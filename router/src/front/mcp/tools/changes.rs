@@ -22,8 +22,6 @@ use crate::notes::{authors, history};
 const LATEST: usize = 50;
 /// Versions that `scroll_history` reads: about as many as fit into a result.
 const VERSIONS_READ: u32 = 400;
-/// Factor by which the searched range of revisions grows while it contains too few changes.
-const RANGE_GROWTH: u64 = 4;
 /// Maximum wait for a change, in seconds. Many clients end a call after a minute.
 const WAIT_S_MAX: u64 = 50;
 
@@ -176,9 +174,6 @@ async fn following(
 }
 
 /// The latest changes, in order.
-///
-/// A node of the previous release lists the first changes of a range of revisions instead. So the
-/// range shrinks until it fits on a page, and then grows again.
 async fn latest(
     call: &Call<'_>,
     caller: &Caller,
@@ -186,27 +181,22 @@ async fn latest(
 ) -> Result<CallToolResult, ApiError> {
     let now = watcher::read_revision(call.app, caller).await?;
     let mut found = Vec::new();
-    let (mut end, mut revisions) = (now.revision, u64::MAX);
+    let mut end = now.revision;
     // The first revision of a tenant is never a deletion.
     let mut deletions_after = now.resumable_from.max(1);
     while end > 0 && found.len() < LATEST {
-        let after = end.saturating_sub(revisions);
         let limit = LATEST as u32;
         let range =
-            ListChanges { after, deletions_after, limit, latest_until: end, ..list.clone() };
-        let mut page = watcher::read_changes(call.app, caller, range).await?;
+            ListChanges { after: 0, deletions_after, limit, latest_until: end, ..list.clone() };
+        let page = watcher::read_changes(call.app, caller, range).await?;
         if page.too_old && deletions_after < page.revision {
             // The shard does not have all of these deletions any more.
             deletions_after = page.revision;
         } else if page.too_old {
             return Err(ApiError::ChangesGone { revision: page.revision });
         } else if page.complete_to >= end {
-            page.changes.retain(|change| change.revision <= end);
             found.extend(page.changes.into_iter().rev());
-            end = after.max(page.omitted_until);
-            revisions = revisions.saturating_mul(RANGE_GROWTH);
-        } else if page.complete_to > after {
-            revisions = (end - page.complete_to).div_ceil(2);
+            end = page.omitted_until;
         } else {
             return Err(ForwardError::InvalidReply.into());
         }

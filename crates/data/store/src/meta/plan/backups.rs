@@ -7,7 +7,6 @@ use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{
     BackupRecord, BackupResult, ChangeRepository, Record, RepositoryRecord, record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, put};
 
@@ -30,10 +29,6 @@ pub(super) fn record_result(
     if result.scheduled && !backup.repositories.iter().any(is_scheduled) {
         // The schedule was removed during the run, so no later run would clear a failure.
         return Plan::unchanged(Entity::Backup(backup));
-    }
-    if !directory.allows(Feature::RepositoryIds) {
-        result.repository_id.clear();
-        result.unencrypted = false;
     }
     result.failure.truncate(result.failure.floor_char_boundary(FAILURE_BYTES_MAX));
     backup.ended_ms = stamp_ms;
@@ -71,7 +66,7 @@ pub(super) fn after_access_change(
         Some(Entity::RemovedNode(node)) => node.lost,
         _ => false,
     };
-    let known = directory.backup.as_ref().filter(|_| directory.allows(Feature::EndedAccess))?;
+    let known = directory.backup.as_ref().filter(|_| directory.records_ended_access())?;
     let mut backup = records.iter().any(changes_access).then(|| known.clone())?;
     backup.repositories.iter_mut().for_each(RepositoryRecord::note_access_change);
     (backup != *known).then(|| put(Entity::Backup(backup)))

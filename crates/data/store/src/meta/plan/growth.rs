@@ -8,7 +8,6 @@ use ranch_proto::schema::meta_refusal::{Code, TooFewNodes};
 use ranch_proto::schema::{
     ChangeCluster, ClusterRecord, Growth, HomeZones, Loads, NewShard, ShardRecord, record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, put};
 
@@ -49,12 +48,10 @@ pub(super) fn change_cluster(
     cluster.auto_shards = change.auto_shards.or(cluster.auto_shards);
     cluster.forbids_child_keys = change.forbids_child_keys.unwrap_or(cluster.forbids_child_keys);
     cluster.sizing = change.sizing.clone().or(cluster.sizing);
-    if directory.allows(Feature::Healing) {
-        cluster.replace_dead_after_s = change.replace_dead_after_s.or(cluster.replace_dead_after_s);
-        if let Some(pause_s) = change.pause_healing_s {
-            let until_ms = stamp_ms.saturating_add(pause_s.saturating_mul(1_000));
-            cluster.healing_paused_until_ms = if pause_s == 0 { 0 } else { until_ms };
-        }
+    cluster.replace_dead_after_s = change.replace_dead_after_s.or(cluster.replace_dead_after_s);
+    if let Some(pause_s) = change.pause_healing_s {
+        let until_ms = stamp_ms.saturating_add(pause_s.saturating_mul(1_000));
+        cluster.healing_paused_until_ms = if pause_s == 0 { 0 } else { until_ms };
     }
     let is_changed = Some(&cluster) != directory.cluster.as_ref();
     let answer = put(Entity::Cluster(cluster));

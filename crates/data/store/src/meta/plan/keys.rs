@@ -11,7 +11,6 @@ use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{
     KeyRecord, Record, RemoveKey, ReplaceKey, Revocation, Role, record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::tenants::find_usable;
 use super::{Plan, Refusal, child_keys, grants, put};
@@ -172,8 +171,7 @@ pub(crate) fn revoke(
     }
     record.removed = true;
     let mut plan = Plan::single(record);
-    let tenant =
-        if directory.allows(Feature::EndedAccess) { key.tenant.clone() } else { String::new() };
+    let tenant = if directory.records_ended_access() { key.tenant.clone() } else { String::new() };
     let withdrawn = Revocation { id: key.hash.clone(), revoked_ms: stamp_ms, tenant };
     plan.records.push(put(Entity::WithdrawnKey(withdrawn)));
     Ok(plan)

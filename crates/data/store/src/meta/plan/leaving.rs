@@ -8,7 +8,6 @@ use ranch_proto::schema::{
     DrainNode, JoinToken, MarkNodeLost, NodeRecord, Record, RemovedNode, Revocation, ShardRecord,
     record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::{Plan, Refusal, keys, put};
 
@@ -51,9 +50,6 @@ pub(super) fn replace(directory: &Directory, old: &NodeRecord, stamp_ms: u64) ->
 
 /// Ends a dead node's access, and lets a machine with another key take its id.
 pub(super) fn readmit(directory: &Directory, id: u32, stamp_ms: u64) -> Result<Plan, Refusal> {
-    if !directory.allows(Feature::Readmission) {
-        return Err(Refusal::invalid(Code::NoAction(())));
-    }
     let node = find_node(directory, id)?;
     if node.machine_key.is_empty() || node.leaving {
         let code = if node.leaving { Code::ReadmittedNodeLeaving } else { Code::NoMachineKey };

@@ -13,7 +13,6 @@ use ranch_proto::schema::{
     Bootstrap, ClusterRecord, JoinNode, JoinToken, KeyRecord, NodeRecord, Role, ShardRecord,
     record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::cluster_version::{formats, gap};
 use super::{Plan, Refusal, leaving, put, shard_moves};
@@ -222,7 +221,7 @@ fn by_token(
     let used = use_token(directory, token, stamp_ms)?;
     // Only a member that has checked the join secret sends both an id and a machine key.
     let may_register = |known: &NodeRecord| {
-        directory.allows(Feature::Readmission)
+        directory.readmits_nodes()
             && !requested.machine_key.is_empty()
             && (known.readmitted || known.machine_key.is_empty())
     };

@@ -11,7 +11,6 @@ use ranch_proto::schema::{
     Recover, RemovedNode, ShardRecord, ShardRestart, TenantMove, TenantRecord, record::Entity,
     tenant_move::Phase,
 };
-use ranch_proto::versions::Feature;
 
 use super::{
     Plan, Refusal, grants, keys, leaving, losses, put, shard_moves, tenant_moves, tenants,
@@ -42,7 +41,7 @@ pub(super) fn recover(
         !is_lost && key.is_valid_at(stamp_ms)
     });
     if directory.nodes.values().any(|node| !node.machine_key.is_empty())
-        || (keeps_access && directory.allows(Feature::EndedAccess))
+        || (keeps_access && directory.records_ended_access())
     {
         records.extend(leaving::revoke_tokens(directory).records);
         records.extend(keys::revoke_of_machines(directory, &recover.lost));

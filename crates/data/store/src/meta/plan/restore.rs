@@ -15,7 +15,6 @@ use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RemoveKey, RestoreTenant,
     RestoredFrom, Revocation, TenantRecord, record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::keys::{check_key, remove_key};
 use super::tenants::{check_tenant, find_usable, placed};
@@ -50,14 +49,6 @@ pub(super) fn begin(
     }
     let salted = with_salts(cluster, &request.salts)?;
     let mut listed = [request.keys, request.child_keys].concat();
-    if !directory.allows(Feature::ErasureRights) {
-        for key in &mut listed {
-            key.erases_history = None;
-        }
-    }
-    for key in &mut listed {
-        key.inherits_expiry &= directory.allows(Feature::InheritedExpiry);
-    }
     revoke_forgotten(&mut listed, |mark| Some(directory.withdrawn_keys.get(mark)?.revoked_ms));
     let mut keys = match keys(directory, &tenant.id, &listed) {
         Err(Refusal { status, .. })
@@ -102,7 +93,7 @@ fn resume(
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
     let mut plan = Plan::unchanged(Entity::Tenant(known.clone()));
-    if !directory.allows(Feature::EndedAccess) {
+    if !directory.records_ended_access() {
         return Ok(plan);
     }
     if let Some(from) = known.restored.as_ref().filter(|from| from.enabled && !enabled) {
@@ -126,7 +117,7 @@ fn resume(
 /// The records of dropped keys that this cluster does not know. They keep an outdated tenants file
 /// from adding these keys.
 fn withdrawals(directory: &Directory, owner: &str, hashes: &[Bytes], stamp_ms: u64) -> Vec<Record> {
-    if !directory.allows(Feature::EndedAccess) {
+    if !directory.records_ended_access() {
         return Vec::new();
     }
     let is_unknown = |id: &&Bytes| {

@@ -13,7 +13,6 @@ use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, Record, Revocation, TenantPurged, TenantRecord,
     record::Entity,
 };
-use ranch_proto::versions::Feature;
 
 use super::keys::new_keys;
 use super::{Plan, Refusal, grants, put};
@@ -118,7 +117,7 @@ pub(super) fn patch(directory: &Directory, patch: &PatchTenant) -> Result<Plan, 
     }
     tenant.unclaimed &= !tenant.enabled;
     if let Some(from) = tenant.restored.as_mut().filter(|from| !from.complete)
-        && directory.allows(Feature::EndedAccess)
+        && directory.records_ended_access()
     {
         // The end of the restore must not enable a tenant that was disabled meanwhile.
         from.enabled &= !patch.fields.contains(&i32::from(Field::Enabled));
@@ -142,8 +141,7 @@ pub(super) fn purge(directory: &Directory, id: &str, stamp_ms: u64) -> Result<Pl
     let mut plan = Plan::single(put(Entity::Tenant(purging)));
     plan.records.extend(directory.tenant_moves.get(id).and_then(super::tenant_moves::cancelled));
     // Another cluster's backups have this tenant, and ours would not show that we ever had it.
-    if known.restored.as_ref().is_some_and(|from| from.complete)
-        && directory.allows(Feature::EndedAccess)
+    if known.restored.as_ref().is_some_and(|from| from.complete) && directory.records_ended_access()
     {
         let mark = Revocation { id: purge_mark(known), revoked_ms: stamp_ms, ..<_>::default() };
         plan.records.push(put(Entity::WithdrawnKey(mark)));

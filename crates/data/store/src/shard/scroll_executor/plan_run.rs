@@ -9,7 +9,6 @@ use ranch_proto::schema::{
 };
 use ranch_proto::scope::Scope;
 use ranch_proto::sizes::INLINE_MAX;
-use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind, Coordinate};
 
 use super::is_done;
@@ -202,7 +201,7 @@ fn ops_of_plan(
     format: Format,
 ) -> Result<Vec<Op>, StateError> {
     let mut ops = Vec::with_capacity(2 * plan.items.len() + plan.edits.len());
-    let moved = folder_move(range).filter(|_| format.has(Feature::FolderMoves));
+    let moved = folder_move(range).filter(|_| format.records_folder_moves());
     for item in &plan.items {
         let first = ops.len();
         ops.extend(ops_of(item, &range.phext, cause));
@@ -213,7 +212,7 @@ fn ops_of_plan(
             }
         }
         let (write, Some((key, version))) = (&mut ops[first], &item.source) else {
-            // Only the plans of `Feature::ReturnedEdits` have a deletion with this revision.
+            // Only the plans of `RangeOp.returns_edited` have a deletion with this revision.
             ops[first].reverts_to = item.moved_at.unwrap_or(0);
             continue;
         };
