@@ -140,7 +140,8 @@ impl Handles {
 
         let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
         let snapshots = Arc::new(SnapshotSender::new(links, store.clone(), snapshot_bytes_per_s));
-        let reports = Arc::new(peer_reports(node, &storage, &identity.cluster_id, witness.clone()));
+        let reports =
+            Arc::new(peer_reports(options, &storage, &identity.cluster_id, witness.clone()));
         let shortages =
             Arc::new(Shortages::new(reports.admission.clone(), groups.clone(), cluster.clone()));
         let locator = Locator::new(options, cluster.clone(), reports.log_positions.clone());
@@ -226,12 +227,13 @@ fn raft_config(options: &NodeOptions) -> Result<Arc<openraft::Config>, NodeError
 
 /// The tables as they are before any gossip, with what the data directory remembers.
 fn peer_reports(
-    node: NodeId,
+    options: &NodeOptions,
     storage: &Storage,
     cluster_id: &[u8],
     witness: Arc<Witness>,
 ) -> PeerReports {
     let Storage { dir, log, store, disk, .. } = storage;
+    let node = NodeId(options.node.id);
     PeerReports {
         admission: Arc::new(DiskAdmission::new(node, disk.clone(), log.clone(), store.clone())),
         claims: Arc::default(),
@@ -239,7 +241,7 @@ fn peer_reports(
         link_health: Arc::default(),
         log_positions: Arc::new(LogPositions::open(dir, cluster_id)),
         routers: Arc::default(),
-        version_hold: Arc::new(VersionHold::load(dir)),
+        version_hold: Arc::new(VersionHold::load(dir, options.config.cluster.hold_version)),
         wall_clocks: Arc::new(WallClocks::new(node, Reading::now())),
         witness,
     }

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use ranch_api::admin::{Check, Cluster, Node, RoundTrip, Shard, split_build_name};
 use ranch_api::operations::TenantOperation;
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
+use ranch_proto::versions::FIXES;
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, ShardError, hex};
 
 use crate::forwarding::App;
@@ -113,7 +114,7 @@ fn summarize(directory: &Directory, replies: &StatusReplies, distrust: &Distrust
     timeouts::check(&mut cluster);
     maintenance::check(&mut cluster);
     thefts::check(directory, &mut cluster);
-    versions::describe(directory, &mut cluster);
+    versions::describe(directory, replies, FIXES, &mut cluster);
     cluster.notes.extend(shard_count::note(directory, replies, now_ms));
     cluster.notes.extend(settings::notes(directory, &cluster.nodes));
     cluster

@@ -20,8 +20,6 @@ const STABLE_MIN: Duration = Duration::from_secs(5);
 pub(crate) struct VersionRaiser {
     routers: Arc<Routers>,
     version_hold: Arc<VersionHold>,
-    /// Only an operator raises the cluster version.
-    is_held: bool,
     stable: Option<(Vec<(NodeId, u64)>, Instant)>,
 }
 
@@ -33,12 +31,8 @@ pub(crate) fn notice_rollback(cluster: &Cluster, version_hold: &VersionHold) {
 }
 
 impl VersionRaiser {
-    pub(crate) const fn new(
-        routers: Arc<Routers>,
-        version_hold: Arc<VersionHold>,
-        is_held: bool,
-    ) -> Self {
-        Self { routers, version_hold, is_held, stable: None }
+    pub(crate) const fn new(routers: Arc<Routers>, version_hold: Arc<VersionHold>) -> Self {
+        Self { routers, version_hold, stable: None }
     }
 
     /// Returns the command that raises the version once that is due.
@@ -47,7 +41,7 @@ impl VersionRaiser {
         let current = cluster.directory().version();
         let is_blocked = || upgrade::blocking_reason(cluster, &self.routers, newest).is_some();
         self.version_hold.observe(newest > current);
-        let is_held = self.is_held || self.version_hold.holds(current);
+        let is_held = self.version_hold.holds(current);
         if is_held || !is_leader || newest <= current || is_blocked() {
             self.stable = None;
             return None;

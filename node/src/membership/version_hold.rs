@@ -22,6 +22,8 @@ pub const GRACE_FILE: &str = "hold-version-until";
 const GRACE_MS: u64 = 24 * 3_600_000;
 
 pub(crate) struct VersionHold {
+    /// Whether the configuration lets only an operator raise the version.
+    is_configured: bool,
     /// The highest held version that this node has heard of, or 0.
     held: AtomicU32,
     grace_file: PathBuf,
@@ -29,11 +31,11 @@ pub(crate) struct VersionHold {
 }
 
 impl VersionHold {
-    pub(crate) fn load(data_dir: &Path) -> Self {
+    pub(crate) fn load(data_dir: &Path, is_configured: bool) -> Self {
         let held = read_number::<u32>(&data_dir.join(HOLD_FILE)).unwrap_or_default();
         let grace_file = data_dir.join(GRACE_FILE);
         let grace_end_ms = Mutex::new(read_number(&grace_file));
-        Self { held: held.into(), grace_file, grace_end_ms }
+        Self { is_configured, held: held.into(), grace_file, grace_end_ms }
     }
 
     /// Begins the day once all nodes support the next version, and otherwise forgets it.
@@ -62,7 +64,13 @@ impl VersionHold {
     }
 
     pub(crate) fn holds(&self, version: u32) -> bool {
-        self.get() == version || self.grace_end_ms.lock().is_some_and(|end_ms| now_ms() < end_ms)
+        now_ms() < self.end_ms(version)
+    }
+
+    /// As `NodeStatusReply.version_held_until_ms`.
+    pub(crate) fn end_ms(&self, version: u32) -> u64 {
+        let is_unlimited = self.is_configured || self.get() == version;
+        if is_unlimited { u64::MAX } else { self.grace_end_ms.lock().unwrap_or(0) }
     }
 }
 

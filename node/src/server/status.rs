@@ -95,6 +95,7 @@ impl StatusReporter {
         let absent_routers = self.absent_routers();
         let credentials = self.cluster.links.options().security.credentials();
         let certificate = credentials.and_then(|it| it.current().certificate());
+        let cluster_version = self.cluster.feed.version().get();
         NodeStatusReply {
             node: self.cluster.node.0,
             // The size of this reply must not differ between two runs of a simulated seed.
@@ -129,6 +130,7 @@ impl StatusReporter {
             can_notify,
             absent_routers,
             healing: self.healing.lock().clone(),
+            version_held_until_ms: self.reports.version_hold.end_ms(cluster_version),
             clock_errors_ms: self.reports.wall_clocks.errors_ms().into_iter().collect(),
         }
     }

@@ -250,7 +250,6 @@ pub(crate) fn spawn_placement(
             version_raiser: VersionRaiser::new(
                 reports.routers.clone(),
                 reports.version_hold.clone(),
-                config.cluster.hold_version,
             ),
             purges: PurgeTenants {
                 cluster: cluster.clone(),

@@ -321,6 +321,46 @@ fn notes_say_what_prevents_the_next_version() {
     assert_eq!(shown["nodes"][0]["protocols"], serde_json::json!({"min": 1, "max": 1}));
 }
 
+#[test]
+fn the_status_says_which_fixes_wait_and_until_when() {
+    use ranch_proto::versions::{SupportedVersions, VersionRange};
+
+    let (at, next) = (SERVED_MIN, SERVED_MIN + 1);
+    let fixes = [(at, "an active fix"), (next, "one fix"), (next, "another fix")];
+    // Node 2 leads, and node 3 supports up to `max`.
+    let findings = |version: u32, max: u32, held_until_ms: u64| {
+        let mut directory = directory();
+        directory.cluster.as_mut().unwrap().version = version;
+        let replies = (1..=3).map(|id| {
+            let meta = if id == 2 { leading(0, 2, 4, 100) } else { group(0, id, "follower", 4) };
+            let (node, reply) = status_reply(id, vec![meta]);
+            let formats = VersionRange { min: at, max: if id == 3 { max } else { next } };
+            let versions =
+                Some(SupportedVersions { formats, ..SupportedVersions::ours() }.to_wire());
+            let version_held_until_ms = if id == 2 { held_until_ms } else { 1 };
+            (node, reply.map(|it| NodeStatusReply { versions, version_held_until_ms, ..it }))
+        });
+        let replies = replies.collect();
+        let mut cluster = summarize(&directory, &replies);
+        cluster.checks.clear();
+        versions::describe(&directory, &replies, &fixes, &mut cluster);
+        cluster.checks
+    };
+    for (max, held_until_ms, when) in [
+        (next, 4_102_444_800_000, "at 2100-01-01T00:00:00"),
+        (next, 1, "once all nodes are up"),
+        (next, u64::MAX, "only on request"),
+        (at, 0, "a day after the last node is upgraded"),
+    ] {
+        let [found] = &findings(at, max, held_until_ms)[..] else { panic!("{when}") };
+        assert_eq!(found.code, "fixes_waiting");
+        assert!(found.message.contains(when), "{found:?}");
+        assert!(found.message.ends_with(": one fix; another fix"), "{found:?}");
+        assert!(found.remedy.contains("ranch upgrade --finish"));
+    }
+    assert_eq!(findings(next, next, 0), []);
+}
+
 /// A comparison in which the replica of node 3 differs from the others.
 fn differing(at_ms: u64, majority: &'static [u8]) -> VerifyResult {
     let one = |node, hash: &'static [u8]| ReplicaHash {

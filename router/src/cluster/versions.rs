@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use ranch_api::admin::{Check, Cluster, Node, Router, Versions};
-use ranch_proto::Directory;
 use ranch_proto::schema::{NodeRecord, NodeStatusReply};
 use ranch_proto::versions::{SERVED_MIN, SupportedVersions};
+use ranch_proto::{Directory, NodeId};
 
 use super::{StatusReplies, listed};
+use crate::http::date;
 
 /// Identifies one run of a node's process.
 pub(super) fn boot_id(reply: &NodeStatusReply) -> String {
@@ -59,8 +60,28 @@ fn pending_upgrade(at: u32, nodes: &[Node]) -> String {
     format!("the ranch is at cluster version {at}, and is served from {SERVED_MIN} on: {reason}")
 }
 
-/// Adds the cluster version to `cluster`, and a note if some or all nodes support a newer one.
-pub(super) fn describe(directory: &Directory, cluster: &mut Cluster) {
+/// When the cluster version rises. The meta group's leader decides that.
+fn time_of_rise(replies: &StatusReplies, cluster: &Cluster) -> String {
+    let leader = cluster.meta.as_ref().and_then(|meta| meta.leader);
+    let reply = leader.and_then(|id| replies.get(&NodeId(id))?.as_ref());
+    match reply.map_or(0, |reply| reply.version_held_until_ms) {
+        u64::MAX => "only on request, because `ranch upgrade --hold` or [cluster] hold_version \
+                     holds it"
+            .to_owned(),
+        _ if cluster.next_version.is_none() => "a day after the last node is upgraded".to_owned(),
+        end_ms if end_ms > date::now_ms() => format!("at {}", date::rfc3339(end_ms)),
+        _ => "once all nodes are up".to_owned(),
+    }
+}
+
+/// Adds the cluster version to `cluster`, a note if some or all nodes support a newer one, and a
+/// warning if one of the `fixes` needs that.
+pub(super) fn describe(
+    directory: &Directory,
+    replies: &StatusReplies,
+    fixes: &[(u32, &str)],
+    cluster: &mut Cluster,
+) {
     let at = directory.version();
     cluster.cluster_version = at;
     if directory.awaits_upgrade() {
@@ -87,12 +108,21 @@ pub(super) fn describe(directory: &Directory, cluster: &mut Cluster) {
     if directory.awaits_upgrade() {
         return;
     }
+    let when = time_of_rise(replies, cluster);
+    let waiting = fixes.iter().filter(|(since, _)| at < *since);
+    let waiting: Vec<&str> = waiting.map(|(_, text)| *text).collect();
+    if directory.cluster.is_some() && !waiting.is_empty() {
+        let message = format!(
+            "these fixes take effect only when the cluster version rises, which happens {when}: {}",
+            waiting.join("; ")
+        );
+        cluster.report(Check::FIXES_WAITING, message);
+    }
     if cluster.next_version.is_some() {
         cluster.notes.push(format!(
-            "the ranch is at cluster version {at} and all nodes support {all}: it is raised after \
-             a day, or by `ranch upgrade --finish`. With `ranch upgrade --hold` or [cluster] \
-             hold_version, only that command raises it. Until then, every node can return to the \
-             previous version"
+            "the ranch is at cluster version {at} and all nodes support {all}: it is raised \
+             {when}. `ranch upgrade --finish` raises it now. Until then, every node can return to \
+             the previous version"
         ));
     } else if all <= at && any > at {
         let behind = cluster.nodes.iter().filter(|node| node.formats.max < any);

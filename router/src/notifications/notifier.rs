@@ -27,7 +27,8 @@ const RELAPSE_HOLDS: u64 = 64;
 /// Hold times after which every router reports a lost majority.
 const FALLBACK_HOLDS: u32 = 3;
 /// The checks that fail during normal maintenance, and their minimum hold time before an alarm.
-const MAINTENANCE: [&str; 2] = [Check::NODE_DRAINED.code, Check::UPGRADE_UNFINISHED.code];
+const MAINTENANCE: [&str; 3] =
+    [Check::NODE_DRAINED.code, Check::UPGRADE_UNFINISHED.code, Check::FIXES_WAITING.code];
 const MAINTENANCE_HOLD: Duration = Duration::from_hours(1);
 /// Maximum doublings of the time before an all-clear.
 const RELAPSES_MAX: u32 = 5;

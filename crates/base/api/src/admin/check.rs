@@ -213,6 +213,11 @@ checks! {
         "if no upgrade is running, repeat `ranch upgrade --binary FILE` with the version that \
          you want",
     );
+    FIXES_WAITING = warning(
+        "fixes_waiting",
+        "once all nodes and routers are upgraded, run `ranch upgrade --finish`. You then cannot \
+         return to the previous release",
+    );
     NODE_DRAINED = warning(
         "node_drained",
         "when its maintenance is over, run `ranch node undrain NAME`",
