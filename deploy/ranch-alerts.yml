@@ -115,7 +115,7 @@ groups:
         labels: { severity: page, code: disk_full }
         annotations:
           summary: "The disk of node {{ $labels.node }}{{ range printf `topk(1, ranch_node_info{job='%s',node='%s'})` $labels.job $labels.node | query }} ({{ .Labels.name }}){{ end }} is full: writes that need it fail with 507"
-          remedy: "free space on that disk, delete scrolls, or add a node"
+          remedy: "free space on that disk, add a node, or run `ranch tenant erase ID FOLDER --yes`"
           panel: "{{ $externalLabels.grafana }}/d/ranch/ranch?viewPanel=6"
 
       - alert: RanchDiskFilling

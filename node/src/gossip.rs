@@ -2,6 +2,7 @@
 //! full, how far logs reach, who leads which group, and what time it is.
 
 pub(crate) mod disk_admission;
+mod disk_needs;
 pub(crate) mod disk_shares;
 pub(crate) mod exchange;
 pub(crate) mod lagging_nodes;

@@ -40,11 +40,15 @@ pub const SERVED_MIN: u32 = 10;
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// The fixes of losses and leaks that need a new format, each with its [`Feature::since`]. Below
 /// that cluster version, the status shows the text.
-pub const FIXES: &[(u32, &str)] = &[];
+pub const FIXES: &[(u32, &str)] =
+    &[(Feature::DiskRefusals.since(), "deleting a large folder with its history on a full disk")];
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// A deletion can keep no copy of short texts, and an operation can end for lack of disk space.
+    DiskRefusals,
+
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
     ErasureRights,
@@ -161,6 +165,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
+            Self::DiskRefusals => 11,
             Self::ErasureRights
             | Self::EndedAccess
             | Self::RepositoryIds

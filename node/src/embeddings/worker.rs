@@ -303,8 +303,8 @@ impl Job {
         }
         // The model must not work for vectors that no disk has room for.
         embedder.shortages.admit(self.group(), || false)?;
-        let probe = Command::request(tenant, CommandKind::Vectors(Box::default()));
-        drop(embedder.shortages.shares.admit(&self.shard, &probe)?);
+        let mut probe = Command::request(tenant, CommandKind::Vectors(Box::default()));
+        drop(embedder.shortages.shares.admit(&self.shard, &mut probe)?);
         let (model, passages_max) = (endpoint.model, self.passages_max);
         let inputs_max = endpoint.config.batch_size as usize;
         let options = VectorOptions { model, inputs_max, passages_max };

@@ -132,8 +132,8 @@ impl DiskAdmission {
                 && self.store.has_room_in_memory())
     }
 
-    /// A node's free bytes above its reserve. A node of an older release reports none, and is
-    /// assumed to have a disk like this node's.
+    /// A node's free bytes above its reserve. A node that has not reported yet is assumed to have
+    /// a disk like this node's.
     pub(crate) fn room_of(&self, node: NodeId) -> u64 {
         if self.is_full(node) {
             return 0;
@@ -268,7 +268,7 @@ fn backlog_bytes(append: &AppendRequest) -> u64 {
     commit.saturating_sub(prev).saturating_mul(entry_bytes as u64)
 }
 
-/// Whether a command only frees space.
+/// Whether a command only removes scrolls or versions. Its entry may use the disk reserve.
 pub(crate) fn frees_space(command: &Command) -> bool {
     let removes = |op: &Op| match op.kind() {
         op::Kind::Delete | op::Kind::Expire => true,

@@ -2,6 +2,7 @@
 //! its size. So the largest tenants are refused first, on whichever shards they live, and a leader
 //! needs to know only its own tenant and the voters' free space. See docs/decisions/010.
 //!
+//! Every command gets its [space](super::disk_needs) before it starts, and none costs a version.
 //! Only leaders decide, before they propose. While all disks are ample, that takes no lock.
 
 use std::cmp::Reverse;
@@ -10,14 +11,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use prost::Message as _;
 use ranch_groups::ShardGroup;
-use ranch_proto::schema::{DiskUser, op, range_op};
-use ranch_proto::stage::STAGED_BYTES_MAX;
+use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
+use ranch_proto::schema::{CommandResult, DiskUser, ListOperations, RangeOp};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind, NodeId, ShardError};
 
 use crate::cluster::Cluster;
 use crate::gossip::disk_admission::{AMPLE_BYTES, DiskAdmission, frees_space};
+use crate::gossip::disk_needs::{Need, changed_bytes};
 
 /// A margin is the geometric mean of the tenant's size and the reserve divided by this number.
 const RESERVE_DIVISOR: u64 = 16;
@@ -26,13 +29,13 @@ const RESERVE_MIN: u64 = 16 << 20;
 /// Bytes of room that each unmeasured byte needs. It goes to the log and to the state, and other
 /// leaders write to the same disks.
 const UNMEASURED_FACTOR: u64 = 4;
-/// A tenant has filled the disks itself if it has grown by its margin divided by this number while
-/// it was near its limit.
-const GROWTH_DIVISOR: u64 = 8;
-/// Time for which a leader remembers an idle tenant near its limit, and its last refusal.
+/// Deletions that keep their texts may overdraw the reserve divided by this number. That is half
+/// the margin of the smallest tenant whose texts can add up to so much.
+const OVERDRAFT_DIVISOR: u64 = 2 * RESERVE_DIVISOR;
+/// On a tiny disk, the overdraft still has these bytes, which a batch of expiries may need.
+const OVERDRAFT_MIN: u64 = 1 << 20;
+/// Time for which a leader remembers a tenant's last refusal, and an overdraft.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
-/// Bytes that a copy stores for one scroll at most. Larger scrolls share their contents.
-const COPIED_BYTES_MAX: u64 = 4 << 10;
 /// Maximum tenants in a node's status.
 const REPORTED_MAX: usize = 5;
 
@@ -48,6 +51,15 @@ struct Ledger {
     writers: HashMap<String, Writer>,
     /// The sum of [`Writer::unmeasured_bytes`].
     unmeasured_bytes: u64,
+    overdraft: Option<Overdraft>,
+}
+
+/// What the deletions of refused tenants have taken. It lets them release locks and delete large
+/// files, and is forgiven once the disks have more room than at its beginning.
+struct Overdraft {
+    bytes: u64,
+    room: u64,
+    since: Instant,
 }
 
 #[derive(Default)]
@@ -56,33 +68,31 @@ struct Writer {
     pending_bytes: u64,
     /// Bytes of its finished commands. They fade as the measurements of the disks catch up.
     recent_bytes: u64,
-    near_limit: Option<NearLimit>,
-}
-
-/// A tenant whose disks have less than twice its margin free.
-struct NearLimit {
-    /// Its size when that began.
-    first_bytes: u64,
-    has_filled_disks: bool,
-    seen_at: Instant,
     refused_at: Option<Instant>,
 }
 
 /// Counts an admitted command as in progress.
 #[derive(Default)]
 pub(crate) struct Permit<'a> {
-    pending: Option<(&'a DiskShares, String, u64)>,
-    /// The command is a deletion that must drop the tenant's history to free any space.
-    pub(crate) drops_history: bool,
+    shares: Option<&'a DiskShares>,
+    tenant: String,
+    /// The bytes that the command may write, of which it brings `own_bytes` itself.
+    bytes: u64,
+    own_bytes: u64,
+    /// The part of `bytes` that the command has turned out not to need.
+    unused_bytes: u64,
+    is_overdraft: bool,
+    /// The kind of an operation on many scrolls.
+    kind: Kind,
+    /// The error for an operation that has more scrolls than the disks had room for.
+    refusal: Option<ShardError>,
 }
 
 impl Writer {
     fn unmeasured_bytes(&self) -> u64 {
         self.pending_bytes + self.recent_bytes
     }
-}
 
-impl NearLimit {
     fn was_refused(&self) -> bool {
         self.refused_at.is_some_and(|at| at.elapsed() < REMEMBERED_FOR)
     }
@@ -93,59 +103,84 @@ impl DiskShares {
         Self { admission, cluster, ledger: Mutex::default() }
     }
 
-    /// Checks that a shard's disks have room for a command, beside the margin of its tenant.
+    /// Checks that a shard's disks have room for a command, beside the margin of its tenant. An
+    /// operation on many scrolls is limited to as many as fit.
     pub(crate) fn admit(
         &self,
         shard: &ShardGroup,
-        command: &Command,
+        command: &mut Command,
     ) -> Result<Permit<'_>, ShardError> {
-        let (reader, tenant) = (shard.reader(), &command.tenant);
-        let ample = self.margin(reader.bytes() + reader.history_bytes()) * 2 + AMPLE_BYTES;
+        let reader = shard.reader();
+        let key = command.range_op().and(command.retry.idempotency.as_ref());
+        let all_bytes = reader.bytes() + reader.history_bytes();
+        // An operation can copy its whole tenant twice.
+        let ample = self.margin(all_bytes) * 2 + AMPLE_BYTES + key.map_or(0, |_| 2 * all_bytes);
         if self.admission.least_room() > ample || !shard.core().is_leader() {
             return Ok(Permit::default());
         }
-        let Some((room, node)) = self.room(shard) else { return Ok(Permit::default()) };
-        let size = reader.tenant_bytes(tenant);
-        let is_only_tenant = self.cluster.directory().tenants.len() == 1;
-        let bytes = written_bytes(command, size);
-        let needed = bytes.max(announced_bytes(command));
-        let margin = self.margin(size + needed);
+        let room = self.room(shard).filter(|_| !needs_no_space(command));
+        let Some((room, node)) = room else { return Ok(Permit::default()) };
+        let progress = key.and_then(|it| {
+            let list = ListOperations { id: it.key.clone(), key_id: String::new() };
+            reader.operations().list(&command.tenant, &list).ok()?.operations.pop()
+        });
+        let need = Need::of(command, progress.as_ref());
+        let size = reader.tenant_bytes(&command.tenant);
+        let margin = self.margin(size + need.own_bytes.max(need.announced_bytes));
+        let (mut bytes, spare) = (need.bytes(size), room.saturating_sub(margin));
+        let (is_deletion, refusal) = (frees_space(command), ShardError::DiskShareUsed { node });
+        let fits = |bytes: u64, spare: u64| bytes.max(need.announced_bytes) <= spare;
+        if is_deletion && command.policy.history_ms == Some(0) && !fits(bytes, spare) {
+            self.discard_texts(command);
+            return Ok(Permit::default());
+        }
 
         let mut ledger = self.ledger.lock();
-        let (all_bytes, writers) = (ledger.unmeasured_bytes, ledger.writers.len() as u64);
-        let writer = ledger.writers.entry(tenant.clone()).or_default();
-        let seen_at = Instant::now();
-        writer.near_limit = (room <= 2 * margin + needed).then(|| {
-            let first =
-                NearLimit { first_bytes: size, has_filled_disks: false, seen_at, refused_at: None };
-            let mut near = writer.near_limit.take().unwrap_or(first);
-            near.has_filled_disks |= size > near.first_bytes + margin / GROWTH_DIVISOR;
-            NearLimit { seen_at, ..near }
-        });
-        let is_over_limit = room < margin + needed;
-        if frees_space(command) {
-            // Other tenants' writes can bring a tenant to its limit, but must not cost it history.
-            let drops_history = is_deletion(command)
-                && command.undo_account() == 0
-                && writer.near_limit.as_ref().is_some_and(|near| {
-                    (is_over_limit || near.was_refused())
-                        && (is_only_tenant || near.has_filled_disks)
-                });
-            return Ok(Permit { pending: None, drops_history });
+        let Ledger { writers, unmeasured_bytes, overdraft } = &mut *ledger;
+        overdraft.take_if(|it| room > it.room || it.since.elapsed() >= REMEMBERED_FOR);
+        let credit = (self.admission.disk().reserve_bytes() / OVERDRAFT_DIVISOR).max(OVERDRAFT_MIN);
+        let credit = credit.saturating_sub(overdraft.as_ref().map_or(0, |it| it.bytes));
+        let is_overdraft = is_deletion && !fits(bytes, spare) && credit > spare;
+        let (spare, count) = (if is_overdraft { credit } else { spare }, writers.len() as u64 + 1);
+        let writer = writers.entry(command.tenant.clone()).or_default();
+        let limit = need.scrolls_within(spare).filter(|_| bytes > spare);
+        if let Some((op, limit)) = command.range_op_mut().zip(limit) {
+            (op.limit, bytes) = (limit, spare);
         }
-        if let Some(near) = writer.near_limit.as_mut().filter(|_| is_over_limit) {
-            near.refused_at = Some(seen_at);
-            return Err(ShardError::DiskShareUsed { node });
+        if !fits(bytes, spare) {
+            writer.refused_at = Some(Instant::now());
+            return Err(refusal);
         }
         // Slower writers do not wait for the bytes of a flood.
-        let unmeasured = all_bytes.min(writer.unmeasured_bytes() * writers);
-        if unmeasured * UNMEASURED_FACTOR > room - margin / 2 {
+        let unmeasured = (*unmeasured_bytes).min((writer.unmeasured_bytes() + bytes) * count);
+        if is_overdraft {
+            overdraft.get_or_insert(Overdraft { bytes: 0, room, since: Instant::now() }).bytes +=
+                bytes;
+        } else if bytes > 0 && unmeasured * UNMEASURED_FACTOR > room.saturating_sub(margin / 2) {
             let detail = "the tenant writes faster than the free disk space is measured".to_owned();
             return Err(ShardError::Overloaded { detail });
         }
         writer.pending_bytes += bytes;
-        ledger.unmeasured_bytes += bytes;
-        Ok(Permit { pending: Some((self, tenant.clone(), bytes)), drops_history: false })
+        *unmeasured_bytes += bytes;
+        Ok(Permit {
+            shares: Some(self),
+            tenant: command.tenant.clone(),
+            bytes,
+            own_bytes: need.own_bytes,
+            unused_bytes: 0,
+            is_overdraft,
+            kind: command.range_op().map_or_default(RangeOp::kind),
+            refusal: limit.map(|_| refusal),
+        })
+    }
+
+    /// Lets the deletion of a tenant without history copy nothing.
+    fn discard_texts(&self, command: &mut Command) {
+        let is_allowed = self.cluster.feed.version().allows(Feature::DiskRefusals);
+        command.ops_mut().iter_mut().for_each(|op| op.discards_text = is_allowed);
+        if let Some(op) = command.range_op_mut() {
+            op.discards_texts = is_allowed;
+        }
     }
 
     /// The bytes that a tenant of this size must leave free above the reserve.
@@ -170,9 +205,7 @@ impl DiskShares {
         let mut ledger = self.ledger.lock();
         ledger.writers.retain(|_, writer| {
             writer.recent_bytes = writer.recent_bytes / 4 * 3;
-            let near = writer.near_limit.as_ref();
-            writer.unmeasured_bytes() > 0
-                || near.is_some_and(|near| near.seen_at.elapsed() < REMEMBERED_FOR)
+            writer.unmeasured_bytes() > 0 || writer.was_refused()
         });
         ledger.unmeasured_bytes = ledger.writers.values().map(Writer::unmeasured_bytes).sum();
     }
@@ -186,8 +219,8 @@ impl DiskShares {
             for (tenant, bytes) in shard.reader().largest_tenants(REPORTED_MAX) {
                 let limit = 2 * self.margin(bytes);
                 let ledger = self.ledger.lock();
-                let near = ledger.writers.get(&tenant).and_then(|it| it.near_limit.as_ref());
-                let is_refused = room <= limit && near.is_some_and(NearLimit::was_refused);
+                let writer = ledger.writers.get(&tenant);
+                let is_refused = room <= limit && writer.is_some_and(Writer::was_refused);
                 let is_near_limit = own_room <= limit;
                 users.push(DiskUser { tenant, bytes, is_near_limit, is_refused });
             }
@@ -198,54 +231,47 @@ impl DiskShares {
     }
 }
 
+impl Permit<'_> {
+    /// Returns the space that the command has not needed.
+    ///
+    /// # Errors
+    /// If its operation has more scrolls than the disks have room for. It has then changed nothing.
+    pub(crate) fn settle(mut self, result: &CommandResult) -> Result<(), ShardError> {
+        if self.shares.is_some() {
+            let written = self.own_bytes + changed_bytes(self.kind, result);
+            self.unused_bytes = self.bytes.saturating_sub(written);
+        }
+        let has_too_many = result.range.as_ref().is_some_and(|it| it.state() == State::TooMany);
+        self.refusal.take().filter(|_| has_too_many).map_or(Ok(()), Err)
+    }
+}
+
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        if let Some((shares, tenant, bytes)) = &self.pending
-            && let Some(writer) = shares.ledger.lock().writers.get_mut(tenant)
-        {
-            writer.pending_bytes -= bytes;
-            writer.recent_bytes += bytes;
+        let Some(shares) = self.shares else { return };
+        let mut ledger = shares.ledger.lock();
+        ledger.unmeasured_bytes = ledger.unmeasured_bytes.saturating_sub(self.unused_bytes);
+        if let Some(writer) = ledger.writers.get_mut(&self.tenant) {
+            writer.pending_bytes -= self.bytes;
+            writer.recent_bytes += self.bytes - self.unused_bytes;
+        }
+        if let Some(overdraft) = ledger.overdraft.as_mut().filter(|_| self.is_overdraft) {
+            overdraft.bytes = overdraft.bytes.saturating_sub(self.unused_bytes);
         }
     }
+}
+
+/// Whether a command frees space without copying any text.
+pub(crate) fn needs_no_space(command: &Command) -> bool {
+    let keeps_texts = match &command.kind {
+        CommandKind::Range(op) => op.kind() == Kind::Delete && !op.discards_texts && !op.dry_run,
+        kind => matches!(kind, CommandKind::Ops(_)),
+    };
+    !keeps_texts && frees_space(command)
 }
 
 fn margin(size: u64, reserve: u64) -> u64 {
     size.isqrt() * (reserve.max(RESERVE_MIN) / RESERVE_DIVISOR).isqrt()
-}
-
-/// Estimates the bytes that a command of a tenant with this size writes.
-fn written_bytes(command: &Command, size: u64) -> u64 {
-    match &command.kind {
-        CommandKind::Commit(commit) => commit.length.min(STAGED_BYTES_MAX),
-        CommandKind::Range(range) if range.kind() == range_op::Kind::Copy && !range.dry_run => {
-            size.min(u64::from(range.limit) * COPIED_BYTES_MAX)
-        }
-        _ => command.encoded_len() as u64,
-    }
-}
-
-/// The size of the write whose first part a command has. A write that is refused halfway leaves
-/// parts that its retry cannot use.
-fn announced_bytes(command: &Command) -> u64 {
-    let length = match &command.kind {
-        CommandKind::Stage(stage) if stage.part == 0 => stage.length,
-        CommandKind::AddParts(add)
-            if add.offset == 0 && !add.is_resumable && !add.parts.is_empty() =>
-        {
-            add.length
-        }
-        _ => 0,
-    };
-    length.min(STAGED_BYTES_MAX)
-}
-
-/// Whether a command that frees space deletes scrolls at a client's request.
-fn is_deletion(command: &Command) -> bool {
-    match &command.kind {
-        CommandKind::Range(range) => range.kind() == range_op::Kind::Delete,
-        CommandKind::Ops(list) => list.ops.iter().all(|op| op.kind() != op::Kind::Expire),
-        _ => false,
-    }
 }
 
 #[cfg(test)]

@@ -1,29 +1,34 @@
 //! Continues the operations on many scrolls in the shards that this node leads, without their
 //! clients.
 //!
-//! Each further command is admitted like a client's, so it meets the tenant's current limits. See
-//! docs/decisions/038.
+//! Each further command is admitted like a client's, so it meets the tenant's current limits. An
+//! operation for which the disks have no room ends, so that it does not hold up those that free
+//! space. See docs/decisions/038.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ranch_groups::ShardGroup;
 use ranch_platform::host;
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{CancelOperation, ListOperations, TenantOperation};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind, GroupId, RequestId, ShardError};
 use ranch_store::{MetaFeed, OperationId};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::calls::now_ms;
+use crate::gossip::disk_shares::needs_no_space;
 use crate::replicas::groups::Groups;
 use crate::server::client::NodeClient;
 use crate::tasks::{Outcome, Task, TaskError};
 
 /// Time between two searches for operations without a subtask. They are listed in memory.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which a half-done operation waits for disk space. Its router waits longer.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum operations in the status of a node.
 const REPORTED_MAX: usize = 100;
 
@@ -71,18 +76,34 @@ async fn run(
 ) -> Outcome {
     let (group, operations) = (shard.core().group(), shard.reader().operations());
     let deferred = |error: String| TaskError::Deferred(format!("tenant {tenant}: {error}"));
+    // Present while the disks refuse the next command: the time at which the operation ends.
+    let mut given_up_at: Option<Instant> = None;
     loop {
         let next = operations.next_command(&tenant, &id, RequestId::random());
         let Some(mut command) = next.map_err(|error| deferred(error.to_string()))? else {
             return Ok(());
         };
-        if has_lost_access(&feed.directory().read(), &command) {
-            let cancel = CancelOperation { id: Bytes::copy_from_slice(&id), only_own: false };
+        let (waits_for_ever, is_starved) =
+            (needs_no_space(&command), given_up_at.is_some_and(|at| at <= Instant::now()));
+        if is_starved || has_lost_access(&feed.directory().read(), &command) {
+            let lacks_space = is_starved && feed.version().allows(Feature::DiskRefusals);
+            let id = Bytes::copy_from_slice(&id);
+            let cancel = CancelOperation { id, only_own: false, lacks_space };
             command.kind = CommandKind::Cancel(Box::new(cancel));
         }
         match client.execute(group, command).await {
             Ok(result) if result.range.is_some() => {
                 host::reached("a leader continues an operation");
+                given_up_at = None;
+            }
+            Err(ShardError::DiskFull { .. } | ShardError::DiskShareUsed { .. })
+                if !waits_for_ever && shard.core().is_leader() =>
+            {
+                let done = operations.get(&tenant, &id).ok().flatten().and_then(|it| it.done);
+                let has_begun = done.is_some_and(|done| done.scrolls() > 0);
+                let patience = if has_begun { SPACE_TIMEOUT } else { Duration::ZERO };
+                given_up_at.get_or_insert(Instant::now() + patience);
+                tokio::time::sleep(INTERVAL).await;
             }
             Err(error @ ShardError::Unavailable { .. }) => return Err(deferred(error.to_string())),
             // Other errors mean that the tenant is busy or moving, or that another node leads.

@@ -341,8 +341,6 @@ impl RequestHandler {
             purge,
         };
         let admission = self.admit(tenant)?;
-        let permit = self.shortages.shares.admit(&shard, &command);
-        let permit = permit.inspect_err(|_| self.tenant_load.reject(&command.tenant))?;
         if purge {
             // The purged tenant's last calls must not count for the next tenant with this id.
             self.calls.shard(group).remove(&command.tenant);
@@ -363,8 +361,10 @@ impl RequestHandler {
             quota_bytes: admission.quota_bytes.filter(|_| !admission.restoring),
             scroll_max_bytes: Some(if admission.restoring { highest } else { configured }),
             history_ms: admission.history_ms,
-            drop_history: permit.drops_history,
+            ..Policy::default()
         };
+        let permit = self.shortages.shares.admit(&shard, &mut command);
+        let permit = permit.inspect_err(|_| self.tenant_load.reject(&command.tenant))?;
         let recorded = match call {
             Some(call) => self.calls.record(&shard, &command.tenant, call, admission.limits)?,
             None => None,
@@ -372,7 +372,8 @@ impl RequestHandler {
         let id = command.tenant.clone();
         let is_expiry = command.is_expiry();
         let requester = requester.with_weight(admission.weight);
-        let result = shard.propose(command, requester).await.map(reply::Body::Command);
+        let result = shard.propose(command, requester).await;
+        let result = result.and_then(|it| permit.settle(&it).map(|()| reply::Body::Command(it)));
         if result.is_ok() && !is_expiry {
             self.witness.note_write();
         }

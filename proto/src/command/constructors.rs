@@ -35,7 +35,7 @@ impl Command {
 
     /// Cancels a bulk operation.
     pub fn cancel(tenant: impl Into<String>, id: Bytes) -> Self {
-        let cancel = CancelOperation { id, only_own: false };
+        let cancel = CancelOperation { id, ..CancelOperation::default() };
         Self::request(tenant, CommandKind::Cancel(Box::new(cancel)))
     }
 

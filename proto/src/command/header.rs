@@ -47,7 +47,7 @@ pub struct Policy {
     pub scroll_max_bytes: Option<u64>,
     /// How long earlier versions are kept; `None` means 7 days.
     pub history_ms: Option<u64>,
-    /// The tenant has filled the disks, so a deletion also drops earlier versions.
+    /// Only in the entries of earlier releases: a deletion also drops all earlier versions.
     pub drop_history: bool,
     /// The tenant is being restored, so the command may set revisions and times from a backup.
     pub restoring: bool,

@@ -7,7 +7,7 @@ use ranch_proto::schema::{
     ClusterRecord, NodeRecord, Record, ReplicaHash, ReplicaProgress, ShardRecord, SnapshotTransfer,
     VerifyResult, verify_result::Verdict,
 };
-use ranch_proto::versions::SERVED_MIN;
+use ranch_proto::versions::{FORMATS, SERVED_MIN};
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn directory() -> Directory {
     let mut put = |entity| directory.apply(Record { entity: Some(entity), removed: false });
     put(Entity::Cluster(ClusterRecord {
         name: "home".into(),
-        version: SERVED_MIN,
+        version: FORMATS.max,
         ..Default::default()
     }));
     for id in 1..=3 {
@@ -415,7 +415,7 @@ fn differing_replicas_are_a_problem_until_they_are_replaced_or_equal() {
 #[test]
 fn routers_are_listed_and_old_ones_delay_the_next_version() {
     use ranch_proto::schema::{RouterStatus, Watcher};
-    use ranch_proto::versions::{FORMATS, SupportedVersions};
+    use ranch_proto::versions::SupportedVersions;
 
     let (version, format_max) = ("9+abc".into(), FORMATS.max);
     let new =

@@ -163,7 +163,17 @@ pub const WRITE: Description = Description::new(
 
 pub const DELETE: Description = Description::new(
     "Delete a scroll, or all that match a pattern",
-    &[AT, P, RECURSIVE, DRY_RUN, PROGRESS, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH],
+    &[
+        AT,
+        P,
+        RECURSIVE,
+        ranges::ERASE_TOO,
+        DRY_RUN,
+        PROGRESS,
+        IDEMPOTENCY_KEY,
+        IF_MATCH,
+        IF_NONE_MATCH,
+    ],
     &[text_or_json::<RangeReport>("`Removed N bytes`; JSON if recursive."), CONTINUES],
 );
 

@@ -101,10 +101,11 @@ pub fn error(op: &RangeOp, progress: &RangeProgress) -> Result<Option<ApiError>,
         State::QuotaExceeded => ApiError::QuotaExceeded,
         State::UndoFull => ApiError::UndoFull,
         State::TooMany if op.links.is_some() => links::too_large(),
+        State::NoSpace | State::TooMany => ForwardError::DiskShareUsed { node: 0 }.into(),
         State::NoteOutOfScope => ApiError::NoteOutOfScope { note: to },
         State::ChangedLater => ApiError::ChangedLater { coordinate: to },
         State::OutOfScope => ForwardError::OutOfScope.into(),
-        State::Unspecified | State::TooMany | State::Outdated => ApiError::InvalidReply,
+        State::Unspecified | State::Outdated => ApiError::InvalidReply,
     }))
 }
 

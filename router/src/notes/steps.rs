@@ -20,6 +20,7 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     Idempotency, ListedMoves, OpStatus, RangeOp, RangeProgress, listed_moves,
 };
+use ranch_proto::versions::Feature;
 use ranch_proto::{Command, Coordinate, Pattern, RequestId};
 use tokio::time::Instant;
 
@@ -59,6 +60,8 @@ pub struct Operation {
     until: Option<String>,
     /// What else the path of an erasure may mean.
     other_reading: Option<OtherReading>,
+    /// Whether a deletion also erases the history of its pattern.
+    erases: bool,
 }
 
 impl Operation {
@@ -106,11 +109,11 @@ impl Operation {
         Ok(Self::new(Kind::Move, phext, from).with(|op| RangeOp { to_phext, to, listed, ..op }))
     }
 
-    pub fn delete(phext: String, pattern: &str) -> Result<Self, ApiError> {
+    pub fn delete(phext: String, pattern: &str, erases: bool) -> Result<Self, ApiError> {
         if pattern.trim().trim_matches('/').is_empty() {
             return Err(ApiError::NoPattern);
         }
-        Ok(Self::new(Kind::Delete, phext, Pattern::parse(pattern)?.to_wire()))
+        Ok(Self { erases, ..Self::new(Kind::Delete, phext, Pattern::parse(pattern)?.to_wire()) })
     }
 
     /// A restore in one phext, or in all phexts if `phext` is empty.
@@ -201,7 +204,7 @@ impl Operation {
 
     fn new(kind: Kind, phext: String, from: String) -> Self {
         let op = RangeOp { kind: kind.into(), phext, from, ..RangeOp::default() };
-        Self { op, moment: String::new(), until: None, other_reading: None }
+        Self { op, moment: String::new(), until: None, other_reading: None, erases: false }
     }
 
     fn with(self, change: impl FnOnce(RangeOp) -> RangeOp) -> Self {
@@ -215,17 +218,19 @@ impl Operation {
         caller: &Caller,
         reports_progress: bool,
     ) -> Result<RangeReport, ApiError> {
-        let is_erasure = self.op.kind() == Kind::EraseHistory;
+        let is_erasure = self.erases || self.op.kind() == Kind::EraseHistory;
         if is_erasure && caller.shard.undo_account(&call.app.directory().read()) > 0 {
             return Err(ApiError::CannotErase);
         }
         let idempotency = self.idempotency(call, caller)?;
+        self.op.discards_texts =
+            self.erases && call.app.directory().read().allows(Feature::DiskRefusals);
         if let Err(error) = self.prepare(call, caller).await {
             let mut progress = self.make_final(call, caller, &idempotency, error).await?;
             operations::check_retention(call, caller, &mut progress);
             return Ok(range_report::report(&progress, false)?);
         }
-        if is_erasure {
+        if is_erasure && !self.op.dry_run {
             // The line comes first, because the erasure goes on without its client and this router.
             audit::change(call, "erase history", &caller.tenant, &audit::Details::default());
         }
@@ -233,7 +238,11 @@ impl Operation {
         // The request that continues a move with links must plan it again, so it is answered late.
         let interval = if planner.is_some() { links::PLANNING_TIMEOUT } else { PROGRESS_INTERVAL };
         let until = reports_progress.then(|| Instant::now() + interval);
-        let mut progress = self.follow(call, caller, idempotency, planner.as_mut(), until).await?;
+        let mut progress =
+            self.follow(call, caller, idempotency.clone(), planner.as_mut(), until).await?;
+        if self.erases && !self.op.dry_run {
+            return Box::pin(self.erase_deleted(call, caller, idempotency, &progress, until)).await;
+        }
         operations::check_retention(call, caller, &mut progress);
         if let Some(other) = self.other_reading.as_ref().filter(|it| it.is_ruled_out)
             && !progress.is_running()
@@ -246,6 +255,32 @@ impl Operation {
             links = Some(Box::pin(planner.finish(call, caller, &mut progress, dry_run)).await);
         }
         Ok(RangeReport { links, ..range_report::report(&progress, dry_run)? })
+    }
+
+    /// Erases the history of the pattern once the deletion has ended. This is a second operation
+    /// with its own idempotency key, so a retry finds the deletion done, and continues here.
+    async fn erase_deleted(
+        mut self,
+        call: &Call<'_>,
+        caller: &Caller,
+        Idempotency { key, content }: Idempotency,
+        deletion: &RangeProgress,
+        until: Option<Instant>,
+    ) -> Result<RangeReport, ApiError> {
+        let deleted =
+            RangeReport { undoable: Some(false), ..range_report::report(deletion, false)? };
+        if deletion.is_running() {
+            return Ok(deleted);
+        }
+        (self.op.kind, self.op.recursive) = (Kind::EraseHistory.into(), true);
+        let idempotency = Idempotency { key: hash([b"erasure", &key]), content };
+        let erased = match self.follow(call, caller, idempotency, None, until).await {
+            // As for any deletion, it is no error if nothing matches.
+            Err(ApiError::NoSource { .. }) => return Ok(deleted),
+            erased => erased.map_err(|error| error.after_changing(deleted.scrolls))?,
+        };
+        let RangeReport { done, id, revision, erasure, .. } = range_report::report(&erased, false)?;
+        Ok(RangeReport { done, id, revision, erasure, ..deleted })
     }
 
     async fn prepare(&mut self, call: &Call<'_>, caller: &Caller) -> Result<(), ApiError> {
@@ -461,7 +496,8 @@ impl Operation {
         let op = RangeOp { from: as_given(&self.op.from).to_owned(), ..self.op.clone() };
         let until = self.until.as_ref().map(|until| format!(" {until}"));
         let moments = self.moment.clone() + &until.unwrap_or_default();
-        let content = hash([b"range", &op.encode_to_vec(), moments.as_bytes()]);
+        let kind: &[u8] = if self.erases { b"erasing range" } else { b"range" };
+        let content = hash([kind, &op.encode_to_vec(), moments.as_bytes()]);
         let given = scrolls::idempotency(call, &caller.tenant, || content.clone())?;
         let random = || Idempotency { key: RequestId::random_bytes(), content };
         Ok(given.filter(|_| !self.op.dry_run).unwrap_or_else(random))

@@ -63,6 +63,41 @@ async fn assert_gone(client: &Client, paths: &[&str]) {
     }
 }
 
+/// R15: only the named folder loses its history.
+#[tokio::test]
+async fn one_request_deletes_a_folder_and_erases_its_history() {
+    let long = "secret".repeat(2_000);
+    let script = format!(
+        "write f/once secret; write f/twice secret1; write f/twice secret2; write f/long {long}; \
+         write f/grown secret; append f/grown more; write old secret; mv old f/moved; \
+         write f/gone secret; rm f/gone; write g/other first; write g/other second"
+    );
+    let paths = ["f/once", "f/twice", "f/long", "f/grown", "f/moved", "f/gone", "old"];
+    for version in [Feature::DiskRefusals.since() - 1, Feature::DiskRefusals.since()] {
+        let (router, client) = Router::with_client(WILL).await;
+        router.set_version(version);
+        run(&client, &script).await;
+        let request = "DELETE delete/f/?recursive=true&erase=true";
+        send(&client, "DELETE delete/f/once?erase=true").await.says(400, "recursive=true");
+        send(&client.with("x-ranch-agent", "mcp"), request).await.says(403, "erase");
+        assert_eq!(succeed(&client, &format!("{request}&dry_run=true")).await.json()["deleted"], 5);
+        assert_eq!(texts(&client, "f/twice").await, "secret2 secret1");
+
+        let keyed = client.with("idempotency-key", "once");
+        let report = succeed(&keyed, request).await.json();
+        assert_eq!([&report["deleted"], &report["undoable"]], [&json!(5), &json!(false)]);
+        assert_eq!(report["erasure"]["kept"], json!([]));
+        assert_gone(&client, &paths).await;
+        assert_eq!(texts(&client, "g/other").await, "second first");
+
+        run(&client, "write f/new first; write f/new second").await;
+        assert_eq!(succeed(&keyed, request).await.json()["deleted"], 5, "a retry");
+        assert_eq!(texts(&client, "f/new").await, "second first");
+        let nothing = succeed(&client, "DELETE delete/none/?recursive=true&erase=true").await;
+        assert_eq!(nothing.json()["deleted"], 0);
+    }
+}
+
 #[tokio::test]
 async fn any_name_of_a_scroll_erases_the_versions_under_all_names() {
     let script = "write x/a secret1; append x/a 2; mv x/ y/; write y/a secret3; mv y/a x/a; \

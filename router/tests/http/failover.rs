@@ -181,7 +181,9 @@ async fn errors_say_that_nothing_was_done() {
         (
             Fault::DiskFull,
             507,
-            "the disk of node 2 is full; nothing was stored, try again when there is room",
+            "the disk of node 2 is full; nothing was stored, try again when there is room. To free \
+             space, delete a folder together with its history: `ranch delete -r FOLDER --erase` \
+             (recursive=true&erase=true)",
         ),
         (Fault::NotLeader(None), 503, unavailable),
         (Fault::Unavailable, 503, unavailable),

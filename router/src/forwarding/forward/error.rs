@@ -39,8 +39,9 @@ pub enum ForwardError {
     OutOfScope,
     /// The disk of a required node is full; nothing was done.
     #[error(
-        "the disk of {} is full; nothing was stored, try again when there is room",
-        machine(*node)
+        "the disk of {} is full; nothing was stored, try again when there is room{}",
+        machine(*node),
+        if *node == 0 { String::new() } else { format!(". {FREEING}") }
     )]
     DiskFull {
         /// The node; 0 for this router's own machine.
@@ -48,10 +49,14 @@ pub enum ForwardError {
     },
     /// The rest of a required node's disk is kept for smaller tenants; nothing was done.
     #[error(
-        "the disk of node {node} is full for a tenant of this size; nothing was stored. Delete \
-         scrolls and erase their history, or try again when there is room"
+        "the disk of {} is full for a tenant of this size; nothing was stored, try again when \
+         there is room. {FREEING}",
+        if *node == 0 { "a node".to_owned() } else { machine(*node) }
     )]
-    DiskShareUsed { node: u32 },
+    DiskShareUsed {
+        /// The node; 0 if it is unknown.
+        node: u32,
+    },
     /// A read or restore of an earlier state that the history no longer has completely.
     #[error(
         "the history does not have all scrolls as they were then; nothing was changed. Choose a \
@@ -87,6 +92,9 @@ pub enum ForwardError {
 fn seconds(ms: u32) -> u32 {
     ms.div_ceil(1_000).max(1)
 }
+
+const FREEING: &str = "To free space, delete a folder together with its history: `ranch delete -r \
+                       FOLDER --erase` (recursive=true&erase=true)";
 
 fn machine(node: u32) -> String {
     if node == 0 { "this router".to_owned() } else { format!("node {node}") }

@@ -62,7 +62,8 @@ pub async fn moves(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<R
 
 /// `delete/{pattern}?recursive=true`.
 pub async fn delete(call: &Call<'_>, caller: &Caller, pattern: &str) -> Result<Response, ApiError> {
-    respond(call, caller, Operation::delete(scrolls::phext(call.query)?, pattern)?).await
+    let (phext, erases) = (scrolls::phext(call.query)?, call.query.flag("erase")?);
+    respond(call, caller, Operation::delete(phext, pattern, erases)?).await
 }
 
 /// `restore/{pattern}?recursive=true`.
@@ -101,7 +102,7 @@ pub fn is_recursive(query: &Query<'_>) -> Result<bool, ApiError> {
     if let Some(field) = ["until", "by"].into_iter().find(|it| query.get(it).is_some()) {
         return Err(ApiError::BadParameter { field, expected });
     }
-    for field in ["dry_run", "operation", "progress", "skip_lost"] {
+    for field in ["dry_run", "erase", "operation", "progress", "skip_lost"] {
         if query.flag(field)? {
             return Err(ApiError::BadParameter { field, expected });
         }
@@ -135,6 +136,8 @@ async fn respond(
 
 pub const RECURSIVE: Parameter =
     query("recursive", FLAG, "Take the argument as a pattern, and change all its scrolls.");
+pub const ERASE_TOO: Parameter =
+    query("erase", FLAG, "With `recursive`: also erase the history. Works on a full disk.");
 pub const DRY_RUN: Parameter = query("dry_run", FLAG, "Check and count, and change nothing.");
 pub const PROGRESS: Parameter =
     query("progress", FLAG, "Answer 202 after about a second. Needs an Idempotency-Key.");

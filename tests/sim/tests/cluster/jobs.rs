@@ -175,7 +175,7 @@ fn a_waiting_operation_keeps_its_turn_until_its_client_leaves() {
         let has_begun = async |number| try_delete(ranch, &tenant, number, everything).await;
         ranch.set_fsync_ms(40);
         assert_eq!((has_begun(1).await, has_begun(2).await), (None, None));
-        let cancel = Box::new(CancelOperation { id: OPERATION, only_own: false });
+        let cancel = Box::new(CancelOperation { id: OPERATION, ..CancelOperation::default() });
         ranch.call(edited(&tenant, |it| it.kind = CommandKind::Cancel(cancel))).await;
         let left = usage_of(ranch.call(tenant.usage(false)).await).scrolls;
         assert_eq!(has_begun(2).await, None, "an operation has overtaken an earlier one");

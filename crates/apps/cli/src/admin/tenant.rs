@@ -2,6 +2,7 @@
 
 pub mod archive;
 mod change;
+mod erase;
 pub mod keys;
 mod loss;
 mod move_to_shard;
@@ -46,6 +47,8 @@ pub enum TenantCommand {
     Enable(TenantArgs),
     /// Permanently delete a tenant, its keys and all its data.
     Purge(purge::PurgeArgs),
+    /// Permanently delete a tenant's folder and its history, even on a full disk.
+    Erase(erase::EraseArgs),
     /// Accept that a recovery has left tenants empty or incomplete, and clear their marks.
     AcceptLoss(loss::AcceptLossArgs),
     /// Create, list and revoke a tenant's keys.
@@ -144,6 +147,7 @@ pub async fn run(command: TenantCommand) -> Result<(), CliError> {
         TenantCommand::Set(args) => change::set(args).await,
         TenantCommand::Quota(args) => change::quota(args).await,
         TenantCommand::Purge(args) => purge::run(args).await,
+        TenantCommand::Erase(args) => erase::run(args).await,
         TenantCommand::AcceptLoss(args) => loss::accept(args).await,
         TenantCommand::Key(command) => keys::run(command).await,
         TenantCommand::Stats(args) => {

@@ -181,24 +181,38 @@ async fn transfer(
     Ok(())
 }
 
-/// Deletes all scrolls that match a pattern.
+/// Deletes all scrolls that match a pattern, and with `erases` their history.
 pub async fn delete(
     client: &PhextClient,
     pattern: String,
+    erases: bool,
     report: &ReportArgs,
 ) -> Result<(), CliError> {
-    let (argument, pairs) = (Some(pattern.clone()), vec![("recursive", "true")]);
+    let (argument, mut pairs) = (Some(pattern.clone()), vec![("recursive", "true")]);
+    pairs.extend(erases.then_some(("erase", "true")));
     let (endpoint, verb) = ("delete", "deleting");
     let request = RangeRequest { method: Method::DELETE, endpoint, argument, pairs, verb };
     let mut undo = Undo::of_pattern(client.phext.as_deref(), &pattern);
-    let done = run(client, request, report, ("deleted", &mut undo)).await?;
+    let done = if erases && !report.dry_run {
+        // There is no undo to offer after Ctrl-C.
+        client.run_range(request).await?
+    } else {
+        run(client, request, report, ("deleted", &mut undo)).await?
+    };
+    if let Some(erasure) = &done.erasure {
+        print(&done, "deleted", ", and erased the history")?;
+        show_erasure(erasure);
+        return Ok(());
+    }
     if done.scrolls == 0 {
         // Deleting what is already gone is not an error.
         let absent = RangeError::NoMatch { pattern, place: phext_clause("in", client) };
         notice(&check_phext(client).await.err().unwrap_or(absent.into()).to_string());
     }
     print(&done, "deleted", "")?;
-    undo.show(&done);
+    if !erases {
+        undo.show(&done);
+    }
     Ok(())
 }
 

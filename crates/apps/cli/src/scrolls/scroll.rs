@@ -119,6 +119,9 @@ pub struct DeleteArgs {
     /// Delete all scrolls that match.
     #[arg(long, short)]
     recursive: bool,
+    /// Also erase their history, which frees their disk space and cannot be undone.
+    #[arg(long, requires = "recursive")]
+    erase: bool,
     #[command(flatten)]
     report: ReportArgs,
     #[command(flatten)]
@@ -253,7 +256,8 @@ pub async fn touch(args: TouchArgs) -> Result<(), CliError> {
 /// Deletes one scroll, or all that match a pattern.
 pub async fn delete(args: DeleteArgs) -> Result<(), CliError> {
     if args.recursive {
-        return ranges::delete(&phext_client(args.client)?, args.at, &args.report).await;
+        return ranges::delete(&phext_client(args.client)?, args.at, args.erase, &args.report)
+            .await;
     }
     let (at, client) = (ranges::one_scroll(&args.at, &args.report)?, phext_client(args.client)?);
     let response = client.delete(&at).await?;

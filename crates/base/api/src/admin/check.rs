@@ -96,10 +96,10 @@ checks! {
         "run `ranch doctor` on both machines, and check the MTU of any VPN or tunnel between them",
     );
     LINK_SLOW = warning("link_slow", "check the link's bandwidth, packet loss and other traffic");
-    DISK_FULL = blocking("disk_full", "free space on that disk, delete scrolls, or add a node");
+    DISK_FULL = blocking("disk_full", "free space on that disk, add a node, or run `ranch tenant erase ID FOLDER --yes`");
     DISK_SHARE_USED = problem(
         "disk_share_used",
-        "add disk space or a node, or delete scrolls of the tenant and erase their history",
+        "add disk space or a node, or run `ranch tenant erase ID FOLDER --yes`",
     );
     DISK_LOW = warning("disk_low", "free space on that disk, or add a node");
     CERTIFICATE = blocking(

@@ -203,7 +203,11 @@ impl RangeHandler<'_> {
         let Some(mut progress) = running.filter(|it| operations::was_begun_by(it, key_id)) else {
             return Ok(single_status(OpStatus::OpOk));
         };
-        progress.set_state(State::Cancelled);
+        if cancel.lacks_space {
+            progress.set_refusal(State::NoSpace);
+        } else {
+            progress.set_state(State::Cancelled);
+        }
         self.finish(command, progress, time, batch).map(answer)
     }
 

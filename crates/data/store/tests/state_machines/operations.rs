@@ -150,7 +150,8 @@ fn a_cancelled_operation_stays_cancelled() {
     let (id, late) = (id.unwrap().key, operations.ids(TENANT)[0]);
     let late = operations.next_command(TENANT, &late, RequestId::random()).unwrap().unwrap();
     for (key_id, expected) in [("k-bob", None), ("k-anna", Some(State::Cancelled))] {
-        let cancel = Box::new(CancelOperation { id: id.clone(), only_own: true });
+        let cancel =
+            Box::new(CancelOperation { id: id.clone(), only_own: true, lacks_space: false });
         let cancel = Command::request(TENANT, CommandKind::Cancel(cancel)).by_key(key_id);
         assert_eq!(leader.propose(&cancel).range.map(|it| it.state()), expected);
         let list = ListOperations { id: id.clone(), key_id: key_id.into() };

@@ -76,7 +76,7 @@ pub async fn delete_scrolls(
     caller: &Caller,
     given: Delete,
 ) -> Result<CallToolResult, ToolError> {
-    let operation = Operation::delete(phext(given.phext.as_deref())?, &given.pattern)?;
+    let operation = Operation::delete(phext(given.phext.as_deref())?, &given.pattern, false)?;
     run(call, caller, operation.dry_run(given.dry_run == Some(true))).await
 }
 

@@ -21,7 +21,7 @@ use crate::compat::ranges::erase_at_address;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::erase_versions::Eraser;
-use crate::history::past::{Past, Selection};
+use crate::history::past::Selection;
 use crate::scrolls::vector_rows::VectorRows;
 use crate::shard::scroll_executor::ScrollExecutor;
 use crate::shard::vectors;
@@ -67,7 +67,7 @@ pub(super) fn erase(
         }
         None => erase_at_address(step, &named, &mut progress.after, batch)?,
     };
-    remove(executor, past, found, Target::Scroll(named), progress, batch)
+    remove(executor, step, found, Target::Scroll(named), progress, batch)
 }
 
 fn erase_folder(
@@ -91,13 +91,13 @@ fn erase_folder(
     let erasure = progress.erasure.get_or_insert_default();
     let found = Walk::new(step, named, Some(&mut folder), began, erasure).advance(batch)?;
     progress.after = folder.after.clone();
-    remove(executor, step.past, found, Target::Folder(folder.selection()), progress, batch)
+    remove(executor, step, found, Target::Folder(folder.selection()), progress, batch)
 }
 
 /// Removes the texts that a step has found, from the rows and later from the files.
 fn remove(
     executor: &mut ScrollExecutor,
-    past: &Past<'_>,
+    &Step { op, past, .. }: &Step<'_>,
     Found { eraser, mut scrolls, is_last }: Found,
     target: Target<'_>,
     progress: &mut RangeProgress,
@@ -109,7 +109,9 @@ fn remove(
     let counts = RangeCounts { deleted, bytes, ..RangeCounts::default() };
     add(progress.done.get_or_insert_default(), counts);
     // Cleaning up disturbs the whole tenant, so a key with a scope needs a reason for it.
-    let cleans_up = past.scope.is_all() || progress.done.is_some_and(|done| done.deleted > 0);
+    let cleans_up = past.scope.is_all()
+        || op.discards_texts
+        || progress.done.is_some_and(|done| done.deleted > 0);
     // An interrupted operation may have copied one of the texts.
     let is_done = is_last
         && (!cleans_up || copies::delete_if(past.view, past.group, past.tenant, |_| true, batch)?);

@@ -242,6 +242,7 @@ fn ops_of_plan(
     let has_shared = usage.may_have_shared_scrolls();
     // The plan has its own item for a padded scroll, so no path may fall back to one.
     for op in &mut ops {
+        op.discards_text = range.discards_texts;
         op.own_scroll_only = !has_shared
             || Coordinate::is_literal_key(&op.coordinate)
             || writable.excludes_shared(&op.phext, &op.coordinate);

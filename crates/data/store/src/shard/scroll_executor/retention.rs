@@ -71,7 +71,10 @@ impl Retention {
             Ok((deleted_bytes, texts.contents.totals.undo().bytes > usage.contents.undo().bytes))
         })?;
         // Neither a key without the right to erase nor an expiry of its scrolls evicts anything.
-        let budget = if has_account || is_charged { budget.without_limit() } else { budget };
+        // Nor do versions that are about to be erased.
+        let is_discarded = command.ops().first().is_some_and(|op| op.discards_text);
+        let budget =
+            if has_account || is_charged || is_discarded { budget.without_limit() } else { budget };
         if !keeps_history {
             self.trimmer.enforce(history, budget)?;
         } else if history.usage().contents.trim_budget.is_some() {

@@ -162,17 +162,19 @@ impl ScrollChange {
                 _ if is_in_rows => OldText::Shared,
                 _ => OldText::Beginning,
             };
-            change.old = Some((before, old));
+            let is_discarded = op.discards_text && matches!(old, OldText::Whole(_));
+            change.old = Some((before, if is_discarded { OldText::Thinned } else { old }));
         }
         if kind == ChangeKind::Delete {
             change.deletion = Some(totals.deletions);
             totals.deletions += 1;
             let is_asked = matches!(op.cause(), Cause::Unspecified | Cause::Restore);
-            change.protected = before.filter(|_| is_asked).map(|before| Deletion {
-                age_ms: after.modified_ms.saturating_sub(before.created_ms),
-                operation: mark,
-                is_plain: op.cause() == Cause::Unspecified,
-            });
+            change.protected =
+                before.filter(|_| is_asked && !op.discards_text).map(|before| Deletion {
+                    age_ms: after.modified_ms.saturating_sub(before.created_ms),
+                    operation: mark,
+                    is_plain: op.cause() == Cause::Unspecified,
+                });
         }
         totals.history_bytes += change.cost();
         if totals.history_since_ms == 0 {

@@ -354,6 +354,10 @@ impl<'a, 'f> Walk<'a, 'f> {
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
         if self.eraser.has_erased(version) {
+            // The deletion has left the text's vectors, and its bytes in the files.
+            if self.step.op.discards_texts && self.is_in_folder(&id.scroll)? {
+                self.scrolls.insert(id.scroll.clone());
+            }
             return Ok(());
         }
         let (phext, coordinate) = self.past.split(&id.scroll)?;
