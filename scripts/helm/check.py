@@ -107,6 +107,22 @@ def check_omitted_values(release: Release, *names: str) -> None:
     release.expect_accepted("it may end the backups explicitly", *ending)
 
 
+def check_unrecorded_values(release: Release) -> None:
+    """Charts before 0.9.0 keep no record of the values, so the operator must confirm them."""
+
+    def record(names: str | None) -> None:
+        release.api.patch("configmaps/ranch", {"metadata": {"annotations": {key: names}}})
+
+    key = "ranch/values"
+    recorded = release.api.get("api/v1", "configmaps/ranch")["metadata"]["annotations"][key]
+    record(None)
+    confirmation = f"resetRevision={release.revision() + 1}"
+    refusal = release.try_upgrade("--reuse-values")
+    expect("no record" in refusal and confirmation in refusal, "unknown values stop an upgrade")
+    release.expect_accepted("it may confirm them", "--reuse-values", f"--set={confirmation}")
+    record(recorded)
+
+
 def check_repair(release: Release, more_values: str) -> None:
     """The first node needs more memory. Nothing may stop the others while it is down."""
 
@@ -125,8 +141,6 @@ def check_repair(release: Release, more_values: str) -> None:
     shrunk = release.try_upgrade("--reuse-values", f"--set={values},nodes.count=2")
     expect("would stop ranch-2" in shrunk, "even a forced upgrade removes no member")
     deleted.clear()
-    if "--cascade=orphan" in release.try_upgrade("--reuse-values", f"--set={values}"):
-        release.orphan_pods()
     expect("delete pod" in release.upgrade(values), "a forced upgrade names the next step")
     time.sleep(QUIET_S)
     expect(not deleted, "it restarts no node")
@@ -311,6 +325,7 @@ def own_ca(release: Release) -> None:
     check_eviction(release)
     check_scaling(release)
     check_volume_growth(release, 4)
+    check_unrecorded_values(release)
     expect(release.api.get("api/v1", "secrets/ranch") == stored, "the Secret is unchanged")
 
 

@@ -47,52 +47,19 @@
 {{/* Without --reuse-values, Helm forgets all earlier values as soon as one is given. */}}
 {{- define "ranch.requireValues" -}}
 {{- $annotations := .State.config.metadata.annotations | default dict }}
-{{- $chosen := get $annotations "ranch/values" }}
-{{- if not (hasKey $annotations "ranch/values") }}
-{{- $chosen = include "ranch.unrecordedValues" . }}
+{{- $mayReset := eq (int .Values.resetRevision) (int .Release.Revision) }}
+{{- if not (or (hasKey $annotations "ranch/values") $mayReset) }}
+{{- fail (printf "the installed chart kept no record of its values, so this upgrade could reset some: add --reuse-values, or give all values again. Then confirm with --set resetRevision=%d" .Release.Revision) }}
 {{- end }}
 {{- $omitted := list }}
-{{- range splitList " " $chosen | compact }}
+{{- range get $annotations "ranch/values" | splitList " " | compact }}
 {{- if not (hasKey $.State.given .) }}
 {{- $omitted = append $omitted . }}
 {{- end }}
 {{- end }}
-{{- if and $omitted (ne (int .Values.resetRevision) (int .Release.Revision)) }}
+{{- if and $omitted (not $mayReset) }}
 {{- fail (printf "this upgrade would reset %s: add --reuse-values, or give these values again. To reset them, add --set resetRevision=%d" (join ", " $omitted) .Release.Revision) }}
 {{- end }}
-{{- end }}
-
-{{/* As ranch.chosen, read from the objects of 0.8.0's chart, which kept no record. */}}
-{{- define "ranch.unrecordedValues" -}}
-{{- $name := .Release.Name }}
-{{- $toml := get .State.config.data "ranch.toml" }}
-{{- $config := splitList "dir = \"/etc/ranch/certs\"" $toml | last | splitList "[[node]]" | first }}
-{{- $old := dict "config" (trim $config) "nodes" (dict "count" .State.count "ids" dict) "backup" dict }}
-{{- range $ordinal := until .State.count }}
-{{- if not (contains (printf "id = %d\nname = \"%s-%d\"" (add1 $ordinal) $name $ordinal) $toml) }}
-{{- $_ := set $old.nodes.ids (toString $ordinal) true }}
-{{- end }}
-{{- end }}
-{{- with dig "spec" "template" "spec" dict .State.set }}
-{{- $_ := set $old.nodes "resources" (first .containers).resources }}
-{{- range .volumes }}
-{{- if and .secret (ne (dig "secret" "secretName" "" .) $name) }}
-{{- $_ := set $old "secret" true }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- with (lookup "apps/v1" "Deployment" .Release.Namespace (print $name "-router")).spec }}
-{{- $_ := set $old "routers" (dict "count" .replicas "resources" (first .template.spec.containers).resources) }}
-{{- end }}
-{{- with (lookup "batch/v1" "CronJob" .Release.Namespace (print $name "-backup")).spec }}
-{{- $_ := set $old.backup "schedule" .schedule }}
-{{- if contains "--encryption-key-file=/etc/ranch/encryption/" (toJson .) }}
-{{- $_ := set $old.backup "encryptionSecret" true }}
-{{- end }}
-{{- end }}
-{{- $given := dict }}
-{{- include "ranch.overlay" (dict "from" $old "to" (include "ranch.defaults" . | fromYaml) "given" $given "prefix" "") }}
-{{- include "ranch.chosen" $given }}
 {{- end }}
 
 {{/*
