@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ._sync import Ranch
 
 # The oldest cluster version that the previous release serves.
-_CLUSTER_VERSION_MIN = 8
+_CLUSTER_VERSION_MIN = 9
 
 
 def pointers(value: dict[str, Any], fields: Iterable[str]) -> list[str]:
