@@ -1,5 +1,6 @@
 //! The check that precedes taking a node out (R26): every group must keep a majority without it.
 //! Restarts and upgrades drain first, and a reset requires a removal, so it covers them too.
+//! A removal must also leave the other nodes their margins.
 //!
 //! The meta group's leader decides, one request at a time. It asks the nodes each time, because a
 //! copy of their state could be stale. Only the leader knows the result, so apply does not check.
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ranch_groups::{MetaGroup, Requester};
-use ranch_placement::why_not_remove;
+use ranch_placement::{LayoutChange, forecast, why_not_remove};
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
     DrainNode, GroupStatus, MetaCommand, MetaResult, MetaStatus, NodeStatusReply, Request,
@@ -84,11 +85,17 @@ impl RequestHandler {
                     return Some(format!("node {node} is running, so it keeps its key"));
                 }
                 lacks_nodes.filter(|_| exit == Exit::Removal).or_else(|| {
-                    let objection = survey.objection(node, is_down, exit).filter(|_| !is_forced)?;
-                    Some(format!(
-                        "{objection}. Nothing was changed. To insist, use {insisting} with --force \
-                         (force=true in the API)"
-                    ))
+                    // `force` overrides both, so the operator must be told both.
+                    let lacks_space = (exit == Exit::Removal).then(|| survey.lack_of_space(node));
+                    let objections = [survey.objection(node, is_down, exit), lacks_space.flatten()];
+                    let objections: Vec<_> = objections.into_iter().flatten().collect();
+                    let text = objections.join(". Also, ");
+                    (!text.is_empty() && !is_forced).then(|| {
+                        format!(
+                            "{text}. Nothing was changed. To insist, use {insisting} with --force \
+                             (force=true in the API)"
+                        )
+                    })
                 })
             })
         };
@@ -170,6 +177,13 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
+    /// Why the other nodes cannot take the replicas of a node.
+    fn lack_of_space(&self, node: NodeId) -> Option<String> {
+        let space = ranch_placement::Survey::from(self.statuses.clone()).space(self.directory);
+        let change = LayoutChange { removed_nodes: vec![node], ..LayoutChange::default() };
+        forecast(self.directory, &space, &change).objection(self.directory)
+    }
+
     /// The nodes that a command may take out. Only a node itself knows its current certificate, so
     /// one that no process has reported may belong to any node that is down.
     fn targets(&self, action: Option<&Action>) -> Vec<NodeId> {

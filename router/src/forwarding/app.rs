@@ -199,6 +199,13 @@ impl App {
         Survey::take(&*self.shards).await
     }
 
+    /// A survey for a forecast, which also has the sizes of the tenants that wait for their moves.
+    pub async fn survey_with_moves(&self) -> Survey {
+        let mut survey = self.survey().await;
+        Box::pin(survey.measure_moving_tenants(&*self.shards)).await;
+        survey
+    }
+
     /// The moves of tenants that would relieve overloaded shards.
     pub async fn separations(&self, survey: &Survey) -> Vec<Separation> {
         survey.separations(&*self.shards, date::now_ms()).await

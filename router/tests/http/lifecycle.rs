@@ -91,6 +91,8 @@ async fn a_tenant_does_not_move_to_nodes_without_space_for_it() {
     let refused = router.client(ADMIN).post("/api/v2/admin/tenants/will/move?shard=2", "").await;
     assert_eq!(refused.status.as_u16(), 409, "{}", refused.text());
     assert!(refused.text().contains("node1 has too little disk space"), "{}", refused.text());
+    let forced = "/api/v2/admin/tenants/will/move?shard=2&force=true";
+    router.client(ADMIN).post(forced, "").await.with_status(200);
 }
 
 #[tokio::test]

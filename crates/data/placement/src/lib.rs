@@ -5,6 +5,7 @@
 //! it. One plan chooses all preferred leaders. Clients and home zones only narrow its choice.
 
 mod client_tracker;
+mod forecast;
 mod goals;
 mod healing;
 mod home_zones;
@@ -21,6 +22,7 @@ mod survey;
 mod traffic;
 
 pub use client_tracker::ClientTracker;
+pub use forecast::{Forecast, LayoutChange, NodeForecast, forecast};
 pub use goals::{goals, tenants_to_grow};
 pub use healing::{Decision, LeaderView, MoveSettings, PAUSE_S_MAX, heal, paused_s};
 pub use home_zones::{plan_home_zones, shards_away_from, tenants_to_move_home};

@@ -4,8 +4,6 @@
 //! Each iteration derives all of this from the directory, and the decisions take effect through the
 //! meta group. So the next leader continues wherever the last one stopped.
 
-use std::collections::HashMap;
-
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{
     EndMove, Loads, NodeCapacity, NodeRecord, PlanShards, ShardGoal, ShardRecord, StartMove,
@@ -13,8 +11,8 @@ use ranch_proto::schema::{
 };
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 
-use super::replan::{FILL_PERCENT, replan_within};
-use super::{LeaderView, Presences, ShardPlacement, available_nodes};
+use super::replan::replan_within;
+use super::{LayoutChange, LeaderView, Presences, ShardPlacement, available_nodes, forecast};
 
 /// The commands that lead to the result of [`plan`], in order. With `is_held`, no lost node's
 /// replica begins to move.
@@ -84,7 +82,7 @@ pub fn why_not_remove(directory: &Directory, id: u32) -> Option<String> {
 ///
 /// While a node is lost, new replicas go only to connected nodes with measured space. A replica
 /// for which there is no such node stays where it is. A lost node that the operator removes does
-/// not count: it will not return, and its removal must end even if the disks become fuller.
+/// not count: a [`forecast`] has preceded its removal, which must end even if the disks get fuller.
 pub(super) fn plan(
     directory: &Directory,
     view: &LeaderView<'_>,
@@ -96,13 +94,13 @@ pub(super) fn plan(
     let is_connected = |node: &NodeId| view.presences.is_connected(*node);
     let is_available = |node: &NodeId| directory.nodes.get(node).is_some_and(can_have_replicas);
     let is_healing = directory.nodes.values().any(|node| node.lost && !node.leaving);
-    let assigned = assigned_bytes(directory, view.space);
-    let used = |node: NodeId| assigned.get(&node).copied().unwrap_or(0);
+    let expected = is_healing.then(|| forecast(directory, view.space, &LayoutChange::default()));
+    let measured = |node: NodeId| view.space.capacity(node).and(expected.as_ref()?.0.get(&node));
     let start = |(id, shard): (&GroupId, &ShardRecord)| {
         let (mut here, mut nodes) = (shard.nodes(), shard.goal_nodes());
         let is_stuck = |node: &NodeId| {
             let is_copying = ReplicaId(shard.adding).node() == *node;
-            view.space.capacity(*node).is_some_and(|all| used(*node) >= all)
+            measured(*node).is_some_and(|it| it.after >= it.capacity)
                 || !(is_copying || is_connected(node))
         };
         // If a target cannot take its replica, the plan starts again from an existing replica.
@@ -124,26 +122,12 @@ pub(super) fn plan(
         let nodes =
             view.space.nodes.iter().filter(|it| it.bytes > 0 && is_connected(&NodeId(it.node)));
         let left = |it: &NodeCapacity| {
-            let bytes = (it.bytes / 100 * FILL_PERCENT).checked_sub(used(NodeId(it.node)))?;
-            Some(NodeCapacity { node: it.node, bytes })
+            Some(NodeCapacity { node: it.node, bytes: measured(NodeId(it.node))?.room()? })
         };
         Loads { nodes: nodes.filter_map(left).collect(), ..view.space.clone() }
     });
     let loads = directory.loads.clone().unwrap_or_default();
     replan_within(&available_nodes(directory), &shards, replicas, &loads, room.as_ref())
-}
-
-/// For each node, the size of the replicas that it has or is about to get.
-fn assigned_bytes(directory: &Directory, sizes: &Loads) -> HashMap<NodeId, u64> {
-    let mut assigned = HashMap::new();
-    for (id, shard) in &directory.shards {
-        let here = shard.nodes();
-        let coming = shard.goal_nodes().into_iter().filter(|node| !here.contains(node));
-        for node in coming.chain(here.iter().copied()) {
-            *assigned.entry(node).or_default() += sizes.of_shard(*id).bytes;
-        }
-    }
-    assigned
 }
 
 /// Whether enough of a shard's replicas are connected to change its members.

@@ -1,7 +1,7 @@
 //! Measures the sizes and the work of shards and tenants, and the free space of nodes, and the
 //! traffic between them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -10,8 +10,8 @@ use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, NodeId, ReplicaId};
 use ranch_proto::schema::{
     GroupStatus, ListUsages, Loads, MoveReason, NodeCapacity, NodeStatusReply, OriginCalls,
-    ReadRequest, Request, ShardLoad, ShardRecord, TenantLoads, TenantUsageRow, read_reply,
-    read_request, reply, request, verify_result::Verdict,
+    ReadRequest, Request, ShardLoad, ShardRecord, TenantLoads, TenantMove, TenantUsageRow,
+    read_reply, read_request, reply, request, tenant_move::Phase, verify_result::Verdict,
 };
 use ranch_proto::shards::Shards;
 
@@ -29,6 +29,14 @@ pub struct Survey {
     pub statuses: BTreeMap<NodeId, NodeStatusReply>,
     /// Microseconds of work per second, by tenant.
     work_us: HashMap<String, u64>,
+    /// The result of [`Survey::measure_moving_tenants`].
+    moving_bytes: HashMap<String, u64>,
+}
+
+impl From<BTreeMap<NodeId, NodeStatusReply>> for Survey {
+    fn from(statuses: BTreeMap<NodeId, NodeStatusReply>) -> Self {
+        Self { statuses, ..Self::default() }
+    }
 }
 
 impl Survey {
@@ -91,14 +99,44 @@ impl Survey {
         }
     }
 
-    /// The exact sizes of the shards with their logs, and the capacities of the nodes that have
-    /// responded. A full disk has none.
+    /// Measures the tenants whose moves are unfinished. The statuses have only the running moves.
+    pub async fn measure_moving_tenants<S: Shards>(&mut self, shards: &S) {
+        let sources: BTreeSet<u32> =
+            shards.directory().read().tenant_moves.values().map(|it| it.from).collect();
+        let survey = &*self;
+        let usages = sources.into_iter().map(|shard| survey.usages(shards, GroupId(shard)));
+        let rows = join_all(usages).await.into_iter().flatten().flatten();
+        for row in rows {
+            let bytes = row.usage.map_or(0, |usage| usage.storage_bytes + usage.history_bytes);
+            let largest = self.moving_bytes.entry(row.tenant).or_default();
+            *largest = bytes.max(*largest);
+        }
+    }
+
+    /// The bytes that a tenant's move will still add to its target.
+    fn bytes_to_copy(&self, moving: &TenantMove) -> u64 {
+        if moving.cancelled || moving.phase() == Phase::Switched {
+            return 0;
+        }
+        let mut reports = self.statuses.values().flat_map(|status| &status.tenant_moves);
+        let report = reports.find(|it| it.tenant == moving.tenant && it.attempt == moving.attempt);
+        let (total, copied) = report.map_or((0, 0), |it| (it.total_bytes, it.copied_bytes));
+        self.moving_bytes.get(&moving.tenant).unwrap_or(&total).saturating_sub(copied)
+    }
+
+    /// The exact sizes of the shards with their logs and their arriving tenants, and the capacities
+    /// of the nodes that have responded. A full disk has none.
     pub fn space(&self, directory: &Directory) -> Loads {
         let mut loads = self.loads(directory);
         for status in self.statuses.values().flat_map(|status| &status.groups) {
             if let Ok(at) = loads.shards.binary_search_by_key(&status.group, |load| load.shard) {
                 let bytes = status.bytes + status.history_bytes + status.log_bytes;
                 loads.shards[at].bytes = loads.shards[at].bytes.max(bytes);
+            }
+        }
+        for moving in directory.tenant_moves.values() {
+            if let Ok(at) = loads.shards.binary_search_by_key(&moving.to, |load| load.shard) {
+                loads.shards[at].bytes += self.bytes_to_copy(moving);
             }
         }
         loads.nodes.retain_mut(|node| {

@@ -28,7 +28,7 @@ impl<'a> Change<'a> {
         Self { action, secret: Some(secret), force: false }
     }
 
-    /// With `force`, the change may cost a group its majority.
+    /// With `force`, the change may cost a group its majority, or a node its margin.
     pub fn forced(self, force: bool) -> Self {
         Self { force, ..self }
     }

@@ -7,13 +7,15 @@ pub(crate) mod plan;
 pub(crate) mod settings;
 pub(crate) mod tenant_move;
 
-use ranch_placement::Survey;
+use ranch_placement::{LayoutChange, Survey, forecast};
 use ranch_proto::schema::MetaStatus;
 use ranch_proto::{Directory, NodeId};
 
-use crate::cluster::catch_up::mib;
+use crate::describe::{FLAG, Parameter, query};
 use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::front::admin::change::{Change, change_directory};
+
+const FORCE: Parameter = query("force", FLAG, "Proceed even if a node would lack disk space.");
 
 async fn propose(
     call: &Call<'_>,
@@ -33,20 +35,16 @@ async fn propose(
     }
 }
 
-/// Refuses a change that adds more bytes to a node than it has free.
+/// Refuses a change that would take a node into its margin.
 fn check_space(
     directory: &Directory,
     survey: &Survey,
-    (node, bytes): (NodeId, u64),
+    change: &LayoutChange,
 ) -> Result<(), ApiError> {
-    let Some(free) = survey.free_bytes(node).filter(|free| *free < bytes) else { return Ok(()) };
-    let reason = format!(
-        "{} has too little disk space: it would get {}, and has {} free above its reserve; free \
-         space or add nodes first",
-        node_name(directory, node),
-        mib(bytes),
-        mib(free)
-    );
+    let expected = forecast(directory, &survey.space(directory), change);
+    let Some(objection) = expected.objection(directory) else { return Ok(()) };
+    let reason =
+        format!("{objection}. Nothing was changed. To insist, add --force (force=true in the API)");
     Err(ApiError::NotNow { reason })
 }
 

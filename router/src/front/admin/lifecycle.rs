@@ -182,6 +182,11 @@ const NODE: Parameter = argument("id", STRING, "The node's id or name.");
 const SHARD: Parameter = argument("id", NUMBER, "The shard's id.");
 const TO: Parameter = query("to", STRING, "The new leader; any suitable node if absent.");
 const FORCE: Parameter = query("force", FLAG, "Proceed even if a group would lose its majority.");
+const FORCE_REMOVAL: Parameter = query(
+    "force",
+    FLAG,
+    "Proceed even if a group would lose its majority, or a node would lack disk space.",
+);
 const NEW_STATE: &[Reply] = &[json::<NodeResponse>(200, "The new state.")];
 
 pub const DRAIN: Description = Description::new(
@@ -194,7 +199,7 @@ pub const UNDRAIN: Description = Description::new("Allow a node to lead again", 
 
 pub const REMOVE: Description = Description::new(
     "Move all replicas off a node and remove it; `undrain` cancels this",
-    &[NODE, FORCE],
+    &[NODE, FORCE_REMOVAL],
     &[json::<NodeResponse>(202, "Started; `admin/cluster` shows the progress.")],
 );
 

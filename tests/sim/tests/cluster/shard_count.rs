@@ -105,3 +105,35 @@ fn a_lower_number_of_replicas_can_be_undone_while_a_node_is_down() {
         ranch.wait_for_directory(NODES[0], "all replicas", has_all).await;
     });
 }
+
+#[test]
+fn a_change_that_would_fill_disks_needs_force() {
+    let five_nodes =
+        |config: &mut Config| config.nodes = (1..=5).map(|id| node_config(id, false)).collect();
+    simulate_with(five_nodes, async |ranch| {
+        let cases = [
+            (http::Method::POST, "/api/v2/admin/cluster/nodes/4/remove", "", 202),
+            (http::Method::PATCH, "/api/v2/admin/cluster", r#"{"replicas":5}"#, 200),
+        ];
+        for shard in 1..=3 {
+            ranch.add_tenant(&format!("t{shard}"), GroupId(shard), &"hay ".repeat(50_000)).await;
+        }
+        let mut admin = ranch.start_router().await;
+        for node in ranch.nodes() {
+            ranch.cluster.set_free_bytes(node.into(), Some(1 << 20));
+        }
+        sleep(Duration::from_secs(5)).await;
+        for (method, target, body, _) in &cases {
+            let refused = admin.send(method.clone(), target, &[], *body).await.unwrap();
+            assert_eq!(refused.status, 409, "{target} has filled the disks");
+            assert!(refused.text().contains("too little disk space"), "{}", refused.text());
+        }
+        for (method, target, body, status) in &cases {
+            let target = format!("{target}?force=true");
+            let forced = admin.send(method.clone(), &target, &[], *body).await.unwrap();
+            assert_eq!(forced.status, *status, "{}", forced.text());
+            let undrain = "/api/v2/admin/cluster/nodes/4/undrain";
+            admin.send(http::Method::POST, undrain, &[], "").await.unwrap();
+        }
+    });
+}

@@ -71,6 +71,9 @@ pub struct SetArgs {
     /// Confirm a lower number of replicas, which deletes copies of all shards.
     #[arg(long)]
     yes: bool,
+    /// Proceed even if a node would lack disk space.
+    #[arg(long)]
+    force: bool,
     /// Wait until all tenants and replicas are in place.
     #[arg(long)]
     wait: bool,
@@ -149,7 +152,8 @@ async fn set(args: SetArgs) -> Result<(), CliError> {
         pause_healing_s: args.pause_healing,
     };
     let call = Call::new(Method::PATCH, CLUSTER.to_owned(), "changing the cluster".to_owned());
-    let mut settings: ClusterSettings = http.ask_json(&call.with_json(&changes)).await?;
+    let call = call.with_some("force", args.force.then_some(true)).with_json(&changes);
+    let mut settings: ClusterSettings = http.ask_json(&call).await?;
     if args.wait {
         wait_for_moves(&http, is_in_place).await?;
         settings.tenants_to_move = 0;

@@ -57,8 +57,11 @@ pub struct RemoveArgs {
     /// Wait until the node is removed.
     #[arg(long)]
     wait: bool,
+    /// Proceed even if a group would lose its majority, or a node would lack disk space.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
-    guarded: GuardedArgs,
+    named: NamedArgs,
 }
 
 /// Arguments of commands that take a node out.
@@ -131,7 +134,7 @@ async fn post_action(
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), CliError> {
-    let RemoveArgs { wait, guarded: GuardedArgs { force, named } } = args;
+    let RemoveArgs { wait, force, named } = args;
     let (http, local) = named.admin.http()?;
     let own = local.config.own_node().filter(|own| {
         http.base() == local.router_url() && local.config.node(&named.name) == Some(own)

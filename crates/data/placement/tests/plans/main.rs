@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod forecast;
 mod healing;
 mod home_zones;
 mod near_leaders;

@@ -12,7 +12,8 @@ use ranch_placement::{
 use ranch_proto::schema::{Loads, ShardRecord};
 use ranch_proto::{Directory, GroupId, NodeId};
 
-use super::{mib, node_name};
+use super::node_name;
+use crate::cluster::catch_up::mib;
 use crate::cluster::tenant_moves;
 use crate::describe::{Description, json};
 use crate::forwarding::Call;

@@ -1,18 +1,17 @@
 //! `PATCH admin/cluster`: adds shards, and changes the number of replicas and other settings.
 
-use std::collections::BTreeMap;
-
 use http::StatusCode;
 use ranch_api::admin::{ClusterChanges, ClusterSettings};
 use ranch_config::{REPLICAS_MAX, SHARDS_MAX};
 use ranch_placement::{
-    PAUSE_S_MAX, Survey, adds_shards, available_nodes, goals, paused_s, replan, tenants_to_grow,
+    LayoutChange, PAUSE_S_MAX, Survey, adds_shards, available_nodes, goals, paused_s, replan,
+    tenants_to_grow,
 };
 use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::schema::{ChangeCluster, NewShard, Sizing, meta_command::Action};
-use ranch_proto::{Directory, GroupId, NodeId};
+use ranch_proto::{Directory, GroupId};
 
-use super::{check_space, propose};
+use super::{FORCE, check_space, propose};
 use crate::cluster::tenant_moves;
 use crate::describe::{Description, json};
 use crate::forwarding::{ApiError, Call};
@@ -31,8 +30,8 @@ pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> 
     if changes_healing && !call.app.directory().read().has_healing() {
         return Err(ApiError::UpgradePending { at: call.app.directory().read().version() });
     }
-    let survey = call.app.survey().await;
-    let new_shards = plan_shards(&call.app.directory().read(), &survey, changes);
+    let (force, survey) = (call.query.flag("force")?, call.app.survey_with_moves().await);
+    let new_shards = plan_shards(&call.app.directory().read(), &survey, changes, force);
     let ClusterChanges { shards, replicas, balance_tenants, auto_shards, child_keys, .. } = changes;
     // Every cluster has outgrown the empty sizing, so it reviews its shards now.
     let sizing = (auto_shards == Some(true)).then(Sizing::default);
@@ -91,11 +90,12 @@ fn check_ranges(changes: ClusterChanges) -> Result<(), ApiError> {
 }
 
 /// Chooses the nodes of added shards, and checks that the nodes have space for the additional
-/// replicas.
+/// replicas, unless the change is forced.
 fn plan_shards(
     directory: &Directory,
     survey: &Survey,
     changes: ClusterChanges,
+    force: bool,
 ) -> Result<Vec<NewShard>, ApiError> {
     let (before, replicas_before) = (goals(directory), tenant_moves::replicas(directory));
     let count = changes.shards.unwrap_or(0).max(before.len() as u32);
@@ -122,29 +122,21 @@ fn plan_shards(
     }
     let mut shards = before.clone();
     shards.extend((before.len() as u32 + 1..=count).map(|id| (GroupId(id), Vec::new())));
-    let loads = survey.loads(directory);
-    let mean_bytes = loads.shards.iter().map(|load| load.bytes).sum::<u64>() / u64::from(count);
-    let planned = replan(&running, &shards, replicas, &loads);
-    let (mut added, mut new_shards) = (BTreeMap::<NodeId, u64>::new(), Vec::new());
-    for ((id, now), nodes) in shards.iter().zip(planned) {
-        if now.is_empty() {
-            for node in &nodes {
-                *added.entry(*node).or_default() += mean_bytes;
-            }
-            new_shards.push(NewShard { id: id.0, nodes: nodes.iter().map(|it| it.0).collect() });
-        } else if nodes.len() > now.len() {
-            for node in nodes.into_iter().filter(|node| !now.contains(node)) {
-                *added.entry(node).or_default() += loads.of_shard(*id).bytes;
-            }
-        }
+    let planned = replan(&running, &shards, replicas, &survey.loads(directory));
+    let added = shards.iter().zip(planned).skip(before.len());
+    let new_shards = added
+        .map(|((id, _), nodes)| NewShard { id: id.0, nodes: nodes.iter().map(|it| it.0).collect() })
+        .collect();
+    let change = LayoutChange { replicas: Some(replicas), new_shards, ..LayoutChange::default() };
+    if !force {
+        check_space(directory, survey, &change)?;
     }
-    added.into_iter().try_for_each(|added| check_space(directory, survey, added))?;
-    Ok(new_shards)
+    Ok(change.new_shards)
 }
 
 pub const CHANGE: Description = Description::new(
     "Add shards, change the number of replicas, pause healing, or change another setting",
-    &[],
+    &[FORCE],
     &[json::<ClusterSettings>(200, "The new settings.")],
 )
 .with_json::<ClusterChanges>();

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use ranch_api::admin::TenantMoveResponse;
+use ranch_placement::LayoutChange;
 use ranch_proto::GroupId;
 use ranch_proto::schema::{MoveReason, MoveTenant, TenantRecord, meta_command::Action};
 
-use super::{check_space, propose};
+use super::{FORCE, check_space, propose};
 use crate::cluster::tenant_moves;
 use crate::describe::{Description, NUMBER, Parameter, Reply, json, query};
 use crate::forwarding::{ApiError, Call};
@@ -69,29 +70,32 @@ async fn start(call: &Call<'_>, tenant: &TenantRecord) -> Result<Action, ApiErro
     Ok(Action::MoveTenant(MoveTenant { tenant: tenant.id.clone(), to, reason }))
 }
 
-/// Checks that a majority of the target responds, and that its nodes have space for the tenant.
+/// Checks that a majority of the target responds, and that its nodes have space for the tenant,
+/// unless the move is forced.
 async fn check_target(
     call: &Call<'_>,
     tenant: &TenantRecord,
     target: GroupId,
 ) -> Result<(), ApiError> {
+    let force = call.query.flag("force")?;
     let usage = call.app.forward.usage(tenant.into(), &tenant.id).await?;
-    let survey = call.app.survey().await;
+    let survey = call.app.survey_with_moves().await;
     let directory = call.app.directory().read();
     let nodes = directory.nodes_of(target);
     if 2 * nodes.iter().filter(|node| survey.statuses.contains_key(node)).count() <= nodes.len() {
         let reason = format!("most nodes of shard {target} do not answer; see `ranch status`");
         return Err(ApiError::NotNow { reason });
     }
-    let bytes = usage.storage_bytes + usage.history_bytes;
-    nodes.into_iter().try_for_each(|node| check_space(&directory, &survey, (node, bytes)))
+    let moved_tenants = vec![(target, usage.storage_bytes + usage.history_bytes)];
+    let change = LayoutChange { moved_tenants, ..LayoutChange::default() };
+    if force { Ok(()) } else { check_space(&directory, &survey, &change) }
 }
 
 const SHARD: Parameter = query("shard", NUMBER, "The shard to move to. Required.");
 const PROGRESS: &[Reply] = &[json::<TenantMoveResponse>(200, "The tenant's shard and its move.")];
 
 pub const BEGIN: Description =
-    Description::new("Begin to move a tenant", &[TENANT_ID, SHARD], PROGRESS);
+    Description::new("Begin to move a tenant", &[TENANT_ID, SHARD, FORCE], PROGRESS);
 
 pub const SHOW: Description =
     Description::new("Show the progress of a tenant's move", &[TENANT_ID], PROGRESS);

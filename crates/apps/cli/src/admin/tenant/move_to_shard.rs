@@ -29,6 +29,9 @@ pub struct MoveArgs {
     /// Cancel the tenant's move; it stays on its shard.
     #[arg(long, conflicts_with = "shard")]
     cancel: bool,
+    /// Proceed even if a node would lack disk space.
+    #[arg(long, conflicts_with = "cancel")]
+    force: bool,
     /// Wait until the move has ended.
     #[arg(long)]
     wait: bool,
@@ -50,7 +53,8 @@ pub async fn run(args: MoveArgs) -> Result<(), CliError> {
     let path = format!("/api/v2/admin/tenants/{id}/move");
     let mut state: TenantMoveResponse = match args.shard {
         Some(to) => {
-            http.ask_json(&Call::post(&path, format!("moving {id}")).with("shard", to)).await?
+            let call = Call::post(&path, format!("moving {id}")).with("shard", to);
+            http.ask_json(&call.with_some("force", args.force.then_some(true))).await?
         }
         None => http.ask_json(&Call::delete(&path, format!("cancelling the move of {id}"))).await?,
     };
