@@ -156,7 +156,7 @@ export function ask(question) {
 	const submit = h('button', {class: isDangerous || confirm ? 'danger' : 'primary'}, action);
 	const cancel = button(action ? 'Cancel' : 'Close', () => dialog.close());
 	const label = `This cannot be undone. Type ${confirm} to confirm`;
-	const inputs = [...fields, ...(confirm ? [{name: 'confirm', label, required: true}] : [])];
+	const inputs = [...(confirm ? [{name: 'confirm', label, required: true}] : []), ...fields];
 	const form = h(
 		'form',
 		{},

@@ -172,7 +172,8 @@ export class TenantPage {
 			};
 		};
 		/** @type {(values: Values) => [string, string, RequestOptions]} */
-		const moveTo = params => {
+		const moveTo = ({shard: to = '', force}) => {
+			const params = {shard: to, ...(force ? {force: true} : {})};
 			if (Number(params.shard) !== this.#tenant?.shard) return ['POST', '/move', {params}];
 			throw new Refusal(400, `${id} is already on shard ${params.shard}.`, {field: 'shard'});
 		};
@@ -181,9 +182,12 @@ export class TenantPage {
 			() => ({
 				title: `Delete ${id}`,
 				text: 'This erases all its notes, their history and its keys.',
+				fields: [
+					{name: 'force', label: 'Even if its archive has failed or is outdated', type: 'checkbox'}
+				],
 				confirm: id
 			}),
-			() => ['DELETE', '', {params: {purge: true}}],
+			({force}) => ['DELETE', '', {params: {purge: true, ...(force ? {force: true} : {})}}],
 			({status}) => {
 				if (view.shows(id)) view.go({tab: 'tenants'});
 				return status === 'purged' ? `Deleted ${id}.` : `${id} is being deleted.`;
@@ -217,7 +221,10 @@ export class TenantPage {
 							() => ({
 								title: `Move ${id}`,
 								text: 'The tenant is served during the move.',
-								fields: [shard()]
+								fields: [
+									shard(),
+									{name: 'force', label: 'Move even if a disk gets too full', type: 'checkbox'}
+								]
 							}),
 							moveTo,
 							now => (now.move ? `The move of ${id} has begun.` : `${id} is on shard ${now.shard}.`)

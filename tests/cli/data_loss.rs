@@ -33,9 +33,9 @@ async fn an_empty_or_misspelt_source_replaces_no_export() {
 async fn a_purge_loses_no_write_that_follows_the_archive() {
     let shell = Shell::start().await;
     shell.out("ranch tenant archive will && ranch write late oats").await;
-    shell.fails("ranch tenant archive will /dev/full", "/dev/full").await;
-    shell.out("ranch tenant archive will - | cat > /dev/null").await;
     shell.fails("ranch tenant purge will --yes", "changed since its last archive").await;
+    shell.out("ranch tenant archive will - | cat > /dev/null").await;
+    shell.fails("ranch tenant purge will --yes", "not known to be saved").await;
     shell.fails("ranch write later hay", "disabled").await;
     shell.out("ranch tenant archive will && ranch tenant purge will --yes").await;
     assert!(shell.file("will.tar").contains("oats"));
@@ -70,7 +70,53 @@ async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
     let reader = format!("head -c 9999; ({change}) < /dev/null; cat");
     let copy = format!("ranch tenant archive will - | ({reader}) > /dev/null");
     assert!(shell.notices(&copy).await.contains("no snapshot"));
-    shell.fails("ranch tenant purge will --yes", "changed since its last archive").await;
+    shell.fails("ranch tenant purge will --yes", "not known to be saved").await;
+}
+
+#[tokio::test]
+async fn a_purge_is_refused_after_a_failed_archive() {
+    let shell = Shell::start().await;
+    for (id, file) in [("ann", "/dev/full"), ("bob", "missing/bob.tar"), ("cat", "cat.zip")] {
+        shell.out(&format!("RANCH_KEY=$(ranch tenant add {id}) ranch write note hay")).await;
+        shell.fails(&format!("ranch tenant archive {id} {file}"), file).await;
+        let purge = format!("ranch tenant purge {id} --yes");
+        let line = format!("{purge} 2>&1 || true");
+        assert!(shell.out(&line).await.contains("has failed"), "{file}: the tenant was purged");
+        shell.out(&format!("ranch tenant archive {id} && {purge}")).await;
+    }
+}
+
+#[tokio::test]
+async fn an_archive_keeps_every_scroll_if_measured_ones_grow_or_shrink() {
+    let shell = Shell::start().await;
+    shell.save("usual", "hay ".repeat(2_000_000));
+    shell.save("larger", "oat ".repeat(2_100_000));
+    shell.save("smaller", "rye");
+    shell.out("ranch tenant set will --history 0").await;
+    shell.out("for n in 1 2 3; do ranch write 1.1.1/1.1.1/1.1.$n < usual; done").await;
+    shell.out("ranch write 1.1.1/1.1.1/1.1.5 last && ranch write z last --phext early").await;
+    for file in ["larger", "smaller"] {
+        let write = |file: &str, flags: &str| {
+            format!(
+                "ranch write 1.1.1/1.1.1/1.1.4 < {file} > /dev/null; \
+                 ranch write a --phext early {flags} < {file}"
+            )
+        };
+        let written = parse_json(&shell.out(&write("usual", "--json")).await);
+        // The full pipe stops the archive after both scrolls are measured.
+        let is_kept = format!("ranch list --phext early --at {}", written["revision"]);
+        let change = format!("{}; while {is_kept}; do sleep 0.2; done", write(file, ""));
+        let reader = format!("head -c 9999; ({change}) < /dev/null >&2; cat");
+        let copy = format!("ranch tenant archive will - | ({reader}) > {file}.tar");
+        assert!(shell.notices(&copy).await.contains("no snapshot"));
+        let import = format!(
+            "tar tf {file}.tar >&2 && export RANCH_KEY=$(ranch tenant add {file}) && \
+             ranch import {file}.tar >&2 && ranch read a --phext early | cmp - {file} && \
+             ranch read 1.1.1/1.1.1/1.1.4 | cmp - {file} && \
+             ranch read 1.1.1/1.1.1/1.1.5 && ranch read z --phext early"
+        );
+        assert_eq!(shell.out(&import).await.matches("last").count(), 2, "{file}");
+    }
 }
 
 #[tokio::test]

@@ -241,6 +241,26 @@ async fn an_archive_that_cannot_be_completed_is_aborted() {
     let admin = router.client(ADMIN);
     let archive = admin.try_send(Method::GET, "/api/v2/admin/tenants/will/archive", "").await;
     assert!(archive.is_err(), "{archive:?}");
+    *router.shards.pages_until_silence.lock() = None;
+    admin.delete("/api/v2/admin/tenants/will?purge=true").await.says(409, "has failed");
+}
+
+#[tokio::test]
+async fn only_a_confirmed_download_permits_a_purge() {
+    let (router, admin) = Router::with_client(ADMIN).await;
+    let (archive, purge) =
+        ("/api/v2/admin/tenants/will/archive", "/api/v2/admin/tenants/will?purge=true");
+    router.client(WILL).post("/api/v2/write/notes/a", "hay").await;
+    let revision = admin.get(archive).await.header("x-ranch-revision").to_owned();
+    let confirmation = format!("{archive}?revision={revision}");
+    admin.delete(purge).await.says(409, "not known to be saved");
+    admin.post(&confirmation, "").await.with_status(200);
+    // This download may have overwritten the confirmed one.
+    admin.get(archive).await;
+    admin.delete(purge).await.says(409, "not known to be saved");
+    admin.post(&confirmation, "").await.with_status(200);
+    admin.send(Method::HEAD, archive, "").await.with_status(200);
+    admin.delete(purge).await.with_status(200);
 }
 
 #[tokio::test]

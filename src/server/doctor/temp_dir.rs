@@ -1,4 +1,4 @@
-//! Checks the directory for temporary files, through which a router passes large parts of archives.
+//! Checks the directory for temporary files, in which a router keeps large HTTP/1.0 replies.
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -18,7 +18,7 @@ pub fn judge(dir: &Path, written: &io::Result<()>) -> Finding {
         Ok(()) => Finding::ok(CHECK, format!("{dir} is writable")),
         Err(error) => {
             let says =
-                format!("cannot write to {dir}, so a router cuts large archives off: {error}");
+                format!("cannot write to {dir}, so large responses fail over HTTP/1.0: {error}");
             let remedy = format!("mount a writable volume at {dir}, or set TMPDIR to one");
             Finding::problem(CHECK, says, remedy)
         }

@@ -45,6 +45,6 @@ pub use notifications::{
 pub use recovery::{Loss, RecoverRequest, RecoverResponse, RestartedGroup};
 pub use round_trips::{RoundTrip, ShortTimeout};
 pub use secret_setting::{SecretChange, SecretRevision, SecretValue};
-pub use tenants::{NewTenant, ProfileName};
+pub use tenants::{NewTenant, ProfileName, UNSAVED_REVISION};
 pub use tolerance::{Healing, NodeHealing, Tolerance};
 pub use verify::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};

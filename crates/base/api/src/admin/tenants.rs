@@ -6,6 +6,10 @@ use utoipa::ToSchema;
 
 use crate::keys::ScopeRule;
 
+/// The revision of an archive that has failed, or is not known to be saved. No tenant reaches it,
+/// so routers of every version refuse a purge.
+pub const UNSAVED_REVISION: u64 = u64::MAX;
+
 /// Body of `tenants/add`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -5,7 +5,7 @@
 //! will/tenant.json            id, quota, limits, profile
 //! will/NAME.phext             the numeric scrolls of a phext
 //! will/named-scrolls.jsonl    {"p":…,"c":…,"text":…} a line; "media_type" and "base64" for a file
-//! will/file-1.named-scrolls.jsonl   the same for one file over 64 MiB
+//! will/file-1.named-scrolls.jsonl   the same for one file over 64 MiB, or for an overflow
 //! will/NOT-A-SNAPSHOT.txt     only if a page was read from the present
 //! ```
 //!
@@ -13,73 +13,83 @@
 //! leave the history meanwhile is read from the present. The archive keeps its first revision,
 //! which the tenant has passed by then, so a purge refuses.
 //!
-//! In a tar, the size of a file precedes its contents. So each file is assembled before it is sent:
-//! in memory if it is small, otherwise in a temporary file.
-//! Memory is limited to about [`IN_MEMORY`].
+//! In a tar, the size of a file precedes its contents. So each file is measured by one scan, and
+//! sent during another. Nothing is stored in between, and memory does not grow with the tenant.
+//! The two scans differ only if one has read the present. A file that has shrunk is then filled up,
+//! and the scrolls that no longer fit overflow into further files.
 
-mod large_file;
+mod line;
 mod tar;
+mod writer;
 
-use std::fmt::Write as _;
+use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
 
-use async_fn_stream::{TryStreamEmitter, try_fn_stream};
-use bytes::Bytes;
+use async_fn_stream::try_fn_stream;
 use futures_util::TryStreamExt as _;
-use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, HeaderValue};
+use http::{Method, StatusCode};
+use ranch_api::admin::UNSAVED_REVISION;
 use ranch_proto::Coordinate;
-use ranch_proto::phext::delimiters_between;
+use ranch_proto::phext::{DELIMITERS, delimiters_between};
 use ranch_proto::schema::get_version::At;
-use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll, TenantRecord};
+use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll};
 use ranch_proto::sizes::SCROLL_MAX;
-use serde_json::Value;
 
 use super::{State, TENANT_ID, purge, show, status};
 use crate::describe::{BINARY, Description, NUMBER, json, query, reply};
-use crate::forwarding::request::spool::Spool;
-use crate::forwarding::response::output::Output;
-use crate::forwarding::{ApiError, App, Call, ForwardError};
+use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::http::response::{self, BodyError, Response};
-use crate::notes::expiry;
 use crate::notes::pages::{self, Pages};
 use crate::notes::phext_text;
 use crate::notes::phexts::PhextPages;
 use crate::notes::scrolls::REVISION;
 use crate::notes::source::Source;
+use line::Line;
+use writer::Writer;
 
-/// Maximum bytes of a file that is assembled in memory. A larger one goes through a temporary file.
-const IN_MEMORY: usize = 4 << 20;
+/// Bytes of overflowing lines that are collected for one file.
+const OVERFLOW_BYTES: u64 = 1 << 20;
+/// Maximum names in [`Archive::sparse`]. The scrolls of further such phexts overflow.
+const SPARSE_MAX: usize = 1_000;
 const TAR: HeaderValue = HeaderValue::from_static("application/x-tar");
 /// The file of scrolls that phext text cannot represent.
 const NAMED: &str = "named-scrolls.jsonl";
 /// The contents of the file that marks an archive of several revisions.
 const WARNING: &str = "The history could not keep up with the changes, so this archive may lack \
-                       scrolls that were moved meanwhile. Archive the tenant again.\n";
+                       scrolls that were changed meanwhile. Archive the tenant again.\n";
 
 /// Streams all data of a tenant, even if it is disabled.
 pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let tenant = call.app.tenant(id)?;
-    let source = Source::of_tenant(call.app, &tenant).with_files();
+    if call.method != Method::HEAD {
+        Box::pin(purge::record_attempt(call.app, &tenant)).await;
+    }
+    let source = Source::of_tenant(call.app, &tenant);
     let revision = source.resolve(At::Revision(u64::MAX)).await?.unwrap_or(0);
-    let mut phext_pages = PhextPages::new(source.snapshot(revision), String::new(), None);
-    let phexts = phext_pages.next().await?;
+    let source = source.snapshot(revision);
+    let mut phext_pages = PhextPages::new(source.clone().with_files(), String::new(), None);
+    let mut phexts = phext_pages.next().await?;
     super::audit(call, "archive tenant", id);
     let about = {
         let keys = call.app.directory().read().keys_of(id).count();
         serde_json::to_vec_pretty(&show::tenant_info(&tenant, keys)).unwrap_or_default()
     };
-    let app = call.app.clone();
+    let text_max_bytes = call.app.options.export_max_bytes;
     let pieces = try_fn_stream(move |pieces| async move {
-        let (source, named) = (phext_pages.source.clone(), Spool::new(IN_MEMORY));
-        let mut archive = Archive { app, tenant, source, pieces, named, large_files: 0 };
-        archive.send_head("tenant.json", about.len() as u64).await?;
-        archive.send([&about[..], tar::padding(about.len() as u64)].concat()).await;
-        archive.send_phexts(phexts).await?;
-        while !phext_pages.has_ended() {
-            archive.send_phexts(phext_pages.next().await?).await?;
+        let mut archive = Archive::new(source, Writer::new(pieces, &tenant));
+        archive.out.file("tenant.json", &about).await?;
+        loop {
+            for PhextInfo { name, .. } in phexts {
+                Box::pin(archive.send_phext(&name, text_max_bytes)).await?;
+            }
+            if phext_pages.has_ended() {
+                break;
+            }
+            phexts = phext_pages.next().await?;
         }
-        archive.finish(revision).await
+        Box::pin(archive.send_named()).await?;
+        archive.finish().await
     });
     let mut response = response::pieces(TAR, Box::pin(pieces.map_err(BodyError::from)));
     // A tenant id has no character that needs quoting.
@@ -90,180 +100,205 @@ pub async fn archive(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     Ok(response)
 }
 
-/// Records that the client has saved the archive of a revision.
+/// Records that the client has saved the archive of a revision, or that it has failed to.
 pub async fn confirm(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let expected = "the archive's X-Ranch-Revision";
     let missing = ApiError::BadParameter { field: "revision", expected };
     let revision = call.query.number("revision")?.ok_or(missing)?;
     let tenant = call.app.tenant(id)?;
     Box::pin(purge::store_revision(call.app, &tenant, revision)).await?;
-    super::audit(call, "confirm archive", id);
+    let what = if revision == UNSAVED_REVISION { "fail archive" } else { "confirm archive" };
+    super::audit(call, what, id);
     Ok(response::json(StatusCode::OK, &State { tenant_id: id, status: status(&tenant) }))
 }
 
 /// An archive that is being sent.
 struct Archive {
-    app: App,
-    tenant: TenantRecord,
+    /// It reads no files.
     source: Source,
-    pieces: TryStreamEmitter<Bytes, ForwardError>,
-    /// Lines of [`NAMED`] so far.
-    named: Spool,
-    /// Large files that have been sent.
-    large_files: u64,
+    out: Writer,
+    /// The size of [`NAMED`], as far as it is measured.
+    named_bytes: u64,
+    /// The phexts whose delimiters would exceed the export limit. All their scrolls go to
+    /// [`NAMED`].
+    sparse: BTreeSet<String>,
+    /// Lines that fit into no announced file, and their size.
+    overflow: Vec<Line>,
+    overflow_bytes: u64,
+    /// The files of lines that have been sent beside [`NAMED`].
+    further_files: u64,
 }
 
 impl Archive {
-    async fn send_phexts(&mut self, phexts: Vec<PhextInfo>) -> Result<(), ForwardError> {
-        for PhextInfo { name: phext, .. } in phexts {
-            let mut large_files = Vec::new();
-            let text = Box::pin(self.gather(&phext, &mut large_files)).await?;
-            if text.len() > 0 {
-                self.send_file(&format!("{phext}.phext"), text).await?;
+    fn new(source: Source, out: Writer) -> Self {
+        let (sparse, overflow) = (BTreeSet::new(), Vec::new());
+        Self { source, out, named_bytes: 0, sparse, overflow, overflow_bytes: 0, further_files: 0 }
+    }
+
+    /// Sends a phext's large files and its text, and measures its lines in [`NAMED`].
+    async fn send_phext(&mut self, phext: &str, text_max_bytes: u64) -> Result<(), ForwardError> {
+        let text_bytes = self.scan_headers(phext).await?;
+        let mut texts = Scrolls::of(&self.source, phext, true);
+        if text_bytes > text_max_bytes {
+            if self.sparse.len() < SPARSE_MAX {
+                self.sparse.insert(phext.to_owned());
             }
-            for scroll in large_files.iter().rev() {
-                self.large_files += 1;
-                let name = format!("file-{}.{NAMED}", self.large_files);
-                self.send_large_file(&name, &phext, scroll).await?;
+        } else if text_bytes > 0 {
+            self.out.begin(&format!("{phext}.phext"), text_bytes)?;
+            self.send_text(phext, &mut texts).await?;
+        }
+        while let Some(scroll) = texts.next().await? {
+            let line = Line::of(phext, &scroll).await?;
+            if self.is_named(phext, &scroll)? {
+                self.named_bytes += line.bytes;
+            } else {
+                self.add_overflow(line).await?;
             }
         }
         Ok(())
     }
 
-    async fn finish(mut self, revision: u64) -> Result<(), ForwardError> {
-        let named = std::mem::replace(&mut self.named, Spool::new(0));
-        self.send_file(NAMED, named).await?;
-        let recorded = Box::pin(purge::record_download(&self.app, &self.tenant, revision)).await;
-        if self.source.has_left_snapshot() {
-            // Without a record, a purge would delete what this archive lacks.
-            recorded?;
-            let bytes = WARNING.len() as u64;
-            self.send_head("NOT-A-SNAPSHOT.txt", bytes).await?;
-            self.send([WARNING.as_bytes(), tar::padding(bytes)].concat()).await;
-        } else if let Err(error) = recorded {
-            tracing::warn!(tenant = self.tenant.id, %error, "cannot record an archive for a purge");
+    /// Sends a phext's large files, and measures the others. Returns the size of its text.
+    async fn scan_headers(&mut self, phext: &str) -> Result<u64, ForwardError> {
+        let (mut text_bytes, mut at) = (0, [1; 9]);
+        let mut headers = Scrolls::of(&self.source.clone().with_files(), phext, false);
+        while let Some(scroll) = headers.next().await? {
+            if scroll.length > SCROLL_MAX {
+                self.begin_further_file(line::file_bytes(phext, &scroll)?)?;
+                line::send_large_file(&self.source, phext, &scroll, &mut self.out).await?;
+                self.out.end().await?;
+            } else if scroll.is_file() {
+                self.named_bytes += line::file_bytes(phext, &scroll)?;
+            } else if let Some(coordinate) = place_in_text(&scroll)? {
+                text_bytes += delimiters_between(at, coordinate) + scroll.length;
+                at = coordinate;
+            }
         }
-        self.send(tar::END).await;
-        Ok(())
+        Ok(text_bytes)
     }
 
-    /// Assembles the text of a phext, and adds its named scrolls to [`NAMED`]. If its delimiters
-    /// would exceed the export limit, all its scrolls go there.
-    async fn gather(
-        &mut self,
-        phext: &str,
-        large_files: &mut Vec<Scroll>,
-    ) -> Result<Spool, ForwardError> {
-        let as_text = self.text_size(phext).await? <= self.app.options.export_max_bytes;
-        let mut pages = self.pages(phext, true);
-        let texts = try_fn_stream(|texts| async move {
-            while let Some(page) = pages.try_next().await? {
-                for scroll in page.scrolls {
-                    let is_plain = scroll.attributes.is_none() && scroll.ttl_ms == 0;
-                    match pages::coordinate(&scroll)? {
-                        _ if scroll.length > SCROLL_MAX => large_files.push(scroll),
-                        Coordinate::Numeric(coordinate) if as_text && is_plain => {
-                            texts.emit((coordinate, scroll.text.unwrap_or_default())).await;
-                        }
-                        _ => self.note(phext, &scroll).await?,
-                    }
+    /// Fills the open file with phext text, and measures the other scrolls. Those that do not fit
+    /// stay in `texts`.
+    async fn send_text(&mut self, phext: &str, texts: &mut Scrolls) -> Result<(), ForwardError> {
+        let (mut left, named_bytes) = (self.out.left(), &mut self.named_bytes);
+        let fitting = try_fn_stream(|fitting| async move {
+            let mut at = [1; 9];
+            while let Some(scroll) = texts.next().await? {
+                let Some(coordinate) = place_in_text(&scroll)? else {
+                    *named_bytes += Line::of(phext, &scroll).await?.bytes;
+                    continue;
+                };
+                let bytes = delimiters_between(at, coordinate) + scroll.length;
+                if bytes > left {
+                    texts.page.push_front(scroll);
+                    break;
                 }
+                (left, at) = (left - bytes, coordinate);
+                fitting.emit((coordinate, scroll.text.unwrap_or_default())).await;
             }
             Ok(())
         });
-        let (mut pieces, mut spool) = (pin!(phext_text::encode(texts)), Spool::new(IN_MEMORY));
+        let mut pieces = pin!(phext_text::encode(fitting));
         while let Some(piece) = pieces.try_next().await? {
-            spool.write(piece.into()).await?;
+            self.out.write(&piece).await?;
         }
-        Ok(spool)
+        self.out.fill(DELIMITERS[8]).await
     }
 
-    /// Size of a phext's text, in bytes.
-    async fn text_size(&self, phext: &str) -> Result<u64, ForwardError> {
-        let (mut bytes, mut at) = (0, [1; 9]);
-        let mut pages = self.pages(phext, false);
-        while let Some(page) = pages.try_next().await? {
-            for scroll in &page.scrolls {
-                if let Coordinate::Numeric(coordinate) = pages::coordinate(scroll)? {
-                    bytes += delimiters_between(at, coordinate) + scroll.length;
-                    at = coordinate;
+    /// Sends [`NAMED`], after all phexts have been measured.
+    async fn send_named(&mut self) -> Result<(), ForwardError> {
+        self.out.begin(NAMED, self.named_bytes)?;
+        let source = self.source.clone().with_files();
+        let mut phext_pages = PhextPages::new(source.clone(), String::new(), None);
+        while self.named_bytes > 0 && !phext_pages.has_ended() {
+            for PhextInfo { name, .. } in phext_pages.next().await? {
+                let mut scrolls = Scrolls::of(&source, &name, true);
+                while let Some(scroll) = scrolls.next().await? {
+                    if scroll.length <= SCROLL_MAX && self.is_named(&name, &scroll)? {
+                        let line = Line::of(&name, &scroll).await?;
+                        self.send_line(line).await?;
+                    }
                 }
             }
         }
-        Ok(bytes)
+        self.out.fill(b'\n').await
     }
 
-    fn pages(&self, phext: &str, texts: bool) -> Pages {
-        let phext = phext.to_owned();
-        let scan = ScanScrolls { phext, texts, with_details: true, ..ScanScrolls::default() };
-        self.source.pages(scan, None)
+    async fn send_line(&mut self, line: Line) -> Result<(), ForwardError> {
+        if line.bytes <= self.out.left() {
+            return line.send(&mut self.out).await;
+        }
+        self.out.fill(b'\n').await?;
+        self.add_overflow(line).await
     }
 
-    /// Adds a line to [`NAMED`], with the fields of a write in `batch`.
-    async fn note(&mut self, phext: &str, scroll: &Scroll) -> Result<(), ForwardError> {
-        let mut line = Output::default();
-        line.extend_from_slice(line_start(phext, scroll)?.as_bytes());
-        if scroll.is_file() {
-            line.json_base64(scroll.text.clone().unwrap_or_default());
-        } else {
-            line.json_string(scroll.text.as_ref())?;
+    async fn finish(mut self) -> Result<(), ForwardError> {
+        self.send_overflow().await?;
+        if self.source.has_left_snapshot() {
+            self.out.file("NOT-A-SNAPSHOT.txt", WARNING.as_bytes()).await?;
         }
-        line.extend_from_slice(b"}\n");
-        for piece in line {
-            self.named.write(piece?.into()).await?;
-        }
+        self.out.finish().await;
         Ok(())
     }
 
-    async fn send_file(&self, name: &str, contents: Spool) -> Result<(), ForwardError> {
-        let bytes = contents.len();
-        self.send_head(name, bytes).await?;
-        let mut reader = contents.into_reader().await?;
-        while let Some(piece) = reader.next().await? {
-            self.send(piece).await;
-        }
-        self.send(tar::padding(bytes)).await;
-        Ok(())
+    /// Whether a scroll belongs into [`NAMED`].
+    fn is_named(&self, phext: &str, scroll: &Scroll) -> Result<bool, ForwardError> {
+        Ok(self.sparse.contains(phext) || place_in_text(scroll)?.is_none())
     }
 
-    async fn send_head(&self, name: &str, bytes: u64) -> Result<(), ForwardError> {
-        let path = format!("{}/{name}", self.tenant.id);
-        let head = tar::head(&path, bytes, self.tenant.created_ms / 1000).map_err(|error| {
-            tracing::error!(%error, "cannot write the header of an archived file");
-            ForwardError::InvalidReply
-        })?;
-        self.send(head).await;
-        Ok(())
+    /// No file may be open.
+    async fn add_overflow(&mut self, line: Line) -> Result<(), ForwardError> {
+        self.overflow_bytes += line.bytes;
+        self.overflow.push(line);
+        if self.overflow_bytes < OVERFLOW_BYTES { Ok(()) } else { self.send_overflow().await }
     }
 
-    async fn send(&self, piece: impl Into<Bytes>) {
-        let piece = piece.into();
-        if !piece.is_empty() {
-            self.pieces.emit(piece).await;
+    async fn send_overflow(&mut self) -> Result<(), ForwardError> {
+        let bytes = std::mem::take(&mut self.overflow_bytes);
+        if bytes > 0 {
+            self.begin_further_file(bytes)?;
         }
+        for line in std::mem::take(&mut self.overflow) {
+            line.send(&mut self.out).await?;
+        }
+        self.out.end().await
+    }
+
+    fn begin_further_file(&mut self, bytes: u64) -> Result<(), ForwardError> {
+        self.further_files += 1;
+        self.out.begin(&format!("file-{}.{NAMED}", self.further_files), bytes)
     }
 }
 
-/// The line of a scroll up to the value of its last member, which has the contents.
-fn line_start(phext: &str, scroll: &Scroll) -> Result<String, ForwardError> {
-    let (p, c) = (Value::from(phext), Value::from(pages::coordinate(scroll)?.to_string()));
-    let mut line = format!(r#"{{"p":{p},"c":{c},"#);
-    let attributes = scroll.attributes.unwrap_or_default();
-    // Writing to a `String` cannot fail.
-    if let Some(mtime_ms) = attributes.mtime_ms {
-        let _ = write!(line, r#""mtime_ms":{mtime_ms},"#);
+/// The scrolls of a phext, one by one.
+struct Scrolls {
+    pages: Pages,
+    page: VecDeque<Scroll>,
+}
+
+impl Scrolls {
+    fn of(source: &Source, phext: &str, texts: bool) -> Self {
+        let phext = phext.to_owned();
+        let scan = ScanScrolls { phext, texts, with_details: true, ..ScanScrolls::default() };
+        Self { pages: source.pages(scan, None), page: VecDeque::new() }
     }
-    if let Some(ttl_s) = expiry::ttl_s(scroll.ttl_ms) {
-        let _ = write!(line, r#""ttl_s":{ttl_s},"#);
+
+    async fn next(&mut self) -> Result<Option<Scroll>, ForwardError> {
+        while self.page.is_empty() {
+            let Some(page) = Box::pin(self.pages.try_next()).await? else { break };
+            self.page = page.scrolls.into();
+        }
+        Ok(self.page.pop_front())
     }
-    if attributes.executable() {
-        line.push_str(r#""executable":true,"#);
-    }
-    let _ = match scroll.scroll_type().media_type() {
-        Some(given) => write!(line, r#""media_type":{},"base64":"#, Value::from(given)),
-        None => write!(line, r#""text":"#),
-    };
-    Ok(line)
+}
+
+/// The coordinate of a scroll, if phext text can represent the scroll.
+fn place_in_text(scroll: &Scroll) -> Result<Option<[u32; 9]>, ForwardError> {
+    let is_plain = !scroll.is_file() && scroll.attributes.is_none() && scroll.ttl_ms == 0;
+    Ok(match pages::coordinate(scroll)? {
+        Coordinate::Numeric(coordinate) if is_plain => Some(coordinate),
+        _ => None,
+    })
 }
 
 pub const DOWNLOAD: Description = Description::new(

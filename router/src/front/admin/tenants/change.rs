@@ -195,7 +195,7 @@ impl Changes {
 
 const PURGE: Parameter = query("purge", FLAG, "Delete the tenant and all its data permanently.");
 const FORCE: Parameter =
-    query("force", FLAG, "Purge the tenant even if it has changed since its last archive.");
+    query("force", FLAG, "Purge the tenant even if its last archive has failed or is outdated.");
 
 pub const PATCH: Description = Description::new(
     "Change the given fields",

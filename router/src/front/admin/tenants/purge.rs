@@ -1,14 +1,15 @@
 //! Deletes a tenant permanently. The meta group disables it at once. The leader of that group then
 //! asks the shard to delete the data and frees the id, even if this router stops.
 //!
-//! A tenant that has changed since its last archive is only disabled, unless the purge is forced.
-//! A router cannot know whether a download was saved. So a download records its revision only for a
-//! tenant without a record, where it can only add a refusal. The client confirms later archives.
+//! A tenant whose last archive is not known to be saved, or that has changed since, is only
+//! disabled, unless the purge is forced. A router cannot know whether a download was saved. So a
+//! download records [`UNSAVED_REVISION`] before it begins, and only the client replaces that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::StatusCode;
+use ranch_api::admin::UNSAVED_REVISION;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{
     MetaCommand, MetaStatus, PatchTenant, TenantRecord, meta_command::Action,
@@ -55,6 +56,14 @@ async fn check_archive(call: &Call<'_>, id: &str) -> Result<(), ApiError> {
     let Some(archived) = archived_revision(call.app, &tenant) else { return Ok(()) };
     // The idempotency key belongs to the purge itself.
     change::set_enabled(&Call { retry_key: None, ..*call }, id, false).await?;
+    if archived == UNSAVED_REVISION {
+        let reason = format!(
+            "the last archive of tenant {id} has failed or is not known to be saved, so the tenant \
+             was only disabled: run `ranch tenant archive {id}`, and purge it again. If you have \
+             saved it in another way, or to discard its data, add --force (force=true)"
+        );
+        return Err(ApiError::NotNow { reason });
+    }
     tokio::time::sleep(DISABLING).await;
     let usage = call.app.forward.usage((&tenant).into(), id).await?;
     if archived == usage.revision {
@@ -74,16 +83,12 @@ fn archived_revision(app: &App, tenant: &TenantRecord) -> Option<u64> {
     recorded.or_else(|| early_archives(&directory).get(&early_key(tenant)).copied())
 }
 
-/// Records the revision of a complete download, unless the tenant has a record already.
-pub(super) async fn record_download(
-    app: &App,
-    tenant: &TenantRecord,
-    revision: u64,
-) -> Result<(), ForwardError> {
-    if archived_revision(app, tenant).is_some() {
-        return Ok(());
+/// Refuses purges until the client confirms an archive. An earlier archive does not count, because
+/// this one may overwrite it. A tenant's data must stay available even if this fails.
+pub(super) async fn record_attempt(app: &App, tenant: &TenantRecord) {
+    if let Err(error) = store_revision(app, tenant, UNSAVED_REVISION).await {
+        tracing::warn!(tenant = tenant.id, %error, "cannot record an archive for a purge");
     }
-    store_revision(app, tenant, revision).await
 }
 
 /// Lets a purge proceed while the tenant is at this revision.

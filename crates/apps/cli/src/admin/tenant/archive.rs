@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ranch_api::admin::UNSAVED_REVISION;
 use ranch_connection::options::{AdminArgs, local_path};
 use ranch_http_client::{Attempts, Call, Http};
 use ranch_platform::plural::counted;
@@ -67,10 +68,15 @@ impl CommandError for ArchiveError {}
 pub async fn run(args: ArchiveArgs) -> Result<(), CliError> {
     let (http, _) = args.admin.http()?;
     let file = args.file.unwrap_or_else(|| PathBuf::from(format!("{}.tar", args.id)));
-    let mut to = Destination::open(&file)?;
-    if let Some(extension) = file_name::other_format(&file, &["tar"]).filter(|_| to.is_file()) {
-        return Err(ArchiveError::Extension { id: args.id, path: file, extension }.into());
-    }
+    let mut to = match open(&args.id, &file) {
+        Ok(to) => to,
+        Err(error) => {
+            // The cluster has seen no download, but must refuse a purge that follows. The first
+            // error matters more than one of this call.
+            let _ = http.ask_once(&confirmation(&args.id, UNSAVED_REVISION)).await;
+            return Err(error);
+        }
+    };
     let (end, revision) = download_with_retries(&http, &args.id, &file, &mut to).await?;
     if !end.has_scrolls && !args.allow_empty && to.is_file() && file_has_scrolls(&file) {
         return Err(ArchiveError::Empty { id: args.id, path: file }.into());
@@ -96,10 +102,24 @@ fn archive_path(id: &str) -> String {
     format!("/api/v2/admin/tenants/{id}/archive")
 }
 
+fn open(id: &str, file: &Path) -> Result<Destination, CliError> {
+    let to = Destination::open(file)?;
+    match file_name::other_format(file, &["tar"]).filter(|_| to.is_file()) {
+        Some(extension) => {
+            Err(ArchiveError::Extension { id: id.into(), path: file.into(), extension }.into())
+        }
+        None => Ok(to),
+    }
+}
+
+fn confirmation(id: &str, revision: u64) -> Call {
+    Call::post(archive_path(id), format!("confirming the archive of tenant {id}"))
+        .with("revision", revision)
+}
+
 /// Tells the cluster that the archive is saved. A failure does not spoil the archive.
 async fn confirm(http: &Http, id: &str, revision: u64) {
-    let call = Call::post(archive_path(id), format!("confirming the archive of tenant {id}"));
-    if let Err(error) = http.ask_bytes(&call.with("revision", revision)).await {
+    if let Err(error) = http.ask_bytes(&confirmation(id, revision)).await {
         notice(&format!("the archive is saved, but a purge may not know it: {error}"));
     }
 }
@@ -154,8 +174,8 @@ async fn download(
         if end.is_mixed {
             notice(&format!(
                 "the history cannot keep up with the changes, so this archive is no snapshot, and \
-                 may lack scrolls that were moved meanwhile: disable tenant {id}, and archive it \
-                 again"
+                 may lack scrolls that were changed meanwhile: disable tenant {id}, and archive \
+                 it again"
             ));
         }
         Ok((end, revision))

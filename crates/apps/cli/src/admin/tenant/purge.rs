@@ -1,4 +1,4 @@
-//! `ranch tenant purge` deletes a tenant, unless it has writes that its last archive lacks.
+//! `ranch tenant purge` deletes a tenant, unless its last archive has failed or is outdated.
 
 use clap::Args;
 use ranch_connection::options::AdminArgs;
@@ -12,7 +12,8 @@ use crate::error::CliError;
 #[command(after_help = "Example:
   ranch tenant archive will && ranch tenant purge will --yes
 
-If the tenant has changed since its last archive, the command only disables it.")]
+If the last archive has failed or went to a pipe, or the tenant has changed since, the command only
+disables the tenant.")]
 pub struct PurgeArgs {
     /// Tenant id.
     #[arg(value_parser = parse_tenant_id)]
@@ -20,7 +21,7 @@ pub struct PurgeArgs {
     /// Confirm the deletion, which cannot be undone.
     #[arg(long)]
     yes: bool,
-    /// Delete the tenant even if it has changed since its last archive.
+    /// Delete the tenant even if its last archive has failed or is outdated.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
