@@ -35,6 +35,7 @@ pub mod report;
 pub mod run;
 pub mod scenario;
 pub mod sites;
+pub mod small_disks;
 pub mod states;
 pub mod token;
 pub mod tool;

@@ -14,6 +14,7 @@ pub mod notifications;
 mod paused_router;
 mod request_traces;
 mod returning_majority;
+mod small_disks;
 
 use std::time::Duration;
 

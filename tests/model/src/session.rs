@@ -41,7 +41,7 @@ pub trait Driver {
     fn inject(&mut self, _: Option<Fault>) {}
 
     /// Whether the history may have lost versions before their time since the last operation began,
-    /// as it does when disks are full.
+    /// as it may when clocks jump.
     fn may_have_dropped_history(&mut self) -> bool {
         false
     }

@@ -31,6 +31,8 @@ const MAKE: &str = if cfg!(debug_assertions) { "make sim" } else { "make sim SIM
 pub struct Campaign {
     /// The seeds to simulate.
     pub seeds: RangeInclusive<u64>,
+    /// Whether the seeds generate histories on nearly full disks.
+    pub small_disks: bool,
     /// The file for the traces of all seeds.
     pub trace: Option<PathBuf>,
     /// The log messages in traces.
@@ -45,6 +47,7 @@ pub struct Campaign {
 
 #[derive(Default)]
 struct Totals {
+    small_disks: bool,
     seeds: u64,
     failed: Vec<u64>,
     counts: BTreeMap<String, u64>,
@@ -79,7 +82,8 @@ impl Campaign {
         let current = sched_getcpu();
         cores.sort_by_key(|core| *core != current);
         let jobs = self.jobs.map_or_else(std::thread::available_parallelism, Ok)?.get();
-        let (seeds, totals) = (Mutex::new(self.seeds.clone()), Mutex::new(Totals::default()));
+        let totals = Totals { small_disks: self.small_disks, ..Totals::default() };
+        let (seeds, totals) = (Mutex::new(self.seeds.clone()), Mutex::new(totals));
         let end = self.time_limit.map(|limit| real_time(ClockId::Monotonic).saturating_add(limit));
         let is_over = || {
             end.is_some_and(|end| real_time(ClockId::Monotonic) >= end)
@@ -113,6 +117,7 @@ impl Campaign {
             "--seed",
             &seed.to_string(),
         ]);
+        command.args(self.small_disks.then_some("--small-disks"));
         if self.trace.is_some() {
             command.arg("--trace").arg(trace_of(seed, scratch));
             command.args(["--log", &self.log.to_string()]);
@@ -143,7 +148,8 @@ impl Totals {
         if let Some(failure) = report.outcome.failure {
             self.failed.push(seed);
             println!("seed {seed} failed: {}", failure.trim_end().replace('\n', "\n    "));
-            println!("  replay: {MAKE} ARGS=\"--seed {seed} --seeds 1 --trace trace.txt\"");
+            let kind = if self.small_disks { "--small-disks " } else { "" };
+            println!("  replay: {MAKE} ARGS=\"{kind}--seed {seed} --seeds 1 --trace trace.txt\"");
         }
         if self.seeds.is_multiple_of(PROGRESS_SEEDS) {
             let (failed, used) = (self.failed.len(), self.processor_time.as_secs());
@@ -159,8 +165,8 @@ impl Totals {
         for (name, (value, seed)) in &self.peaks {
             println!("{value:>10}  maximum: {name}, in seed {seed}");
         }
-        let missed =
-            if self.seeds < COVERAGE_SEEDS_MIN { Vec::new() } else { never_reached(&self.counts) };
+        let covers_all = self.seeds >= COVERAGE_SEEDS_MIN && !self.small_disks;
+        let missed = if covers_all { never_reached(&self.counts) } else { Vec::new() };
         for name in &missed {
             println!("never reached: {name}");
         }

@@ -413,6 +413,29 @@ impl Cluster {
         self.world.machine(host).free_bytes = bytes;
     }
 
+    /// Gives a node a disk of this size, on which its files take space. Still no write fails.
+    pub fn set_disk_bytes(&self, host: Host, bytes: u64) {
+        self.world.machine(host).small_disk_bytes = Some(bytes);
+    }
+
+    /// The free space of a node's disk.
+    pub fn free_bytes(&self, host: Host) -> u64 {
+        let mut machine = self.world.machine(host);
+        machine.measured = None;
+        machine.disk_bytes(self.world.now_ms()).1
+    }
+
+    /// The bytes that other programs have on a disk from [`Cluster::set_disk_bytes`].
+    pub fn foreign_bytes(&self, host: Host) -> u64 {
+        self.world.machine(host).foreign_bytes
+    }
+
+    /// Changes [`Cluster::foreign_bytes`].
+    pub fn set_foreign_bytes(&self, host: Host, bytes: u64) {
+        self.trace(format_args!("foreign bytes of {host}: {bytes}"));
+        self.world.machine(host).foreign_bytes = bytes;
+    }
+
     /// Lets time pass at once, as if all machines were suspended: the time of day and the boot
     /// clocks advance, but no timer does.
     pub fn skip(&self, time: Duration) {

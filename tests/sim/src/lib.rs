@@ -13,5 +13,6 @@ pub mod run;
 pub mod script;
 mod servers;
 pub mod simulate;
+mod small_disks;
 mod trace;
 mod world;

@@ -14,6 +14,7 @@ use tracing_subscriber::filter::Targets;
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
   ranch-sim --seed 1 --seeds 1000
+  ranch-sim --small-disks --seeds 500
   ranch-sim --seed 417 --trace trace.txt
 
 Exit code 0: all seeds passed. 1: a seed failed. 2: the seeds could not be run.")]
@@ -24,6 +25,9 @@ struct Args {
     /// Number of consecutive seeds.
     #[arg(long, value_name = "COUNT", default_value = "1")]
     seeds: NonZero<u64>,
+    /// Generate histories on nearly full disks, instead of load and faults of all kinds.
+    #[arg(long)]
+    small_disks: bool,
     /// Start no further seed after this time.
     #[arg(long, value_name = "SECONDS")]
     seconds: Option<u64>,
@@ -45,13 +49,14 @@ struct Args {
 }
 
 fn main() -> ExitCode {
-    let Args { seed, seeds, seconds, trace, log, jobs, fail_fast, child } = Args::parse();
+    let Args { seed, seeds, small_disks, seconds, trace, log, jobs, fail_fast, child } =
+        Args::parse();
     let passed = if child {
-        simulate::run(seed, trace.as_deref(), log).map(|()| true)
+        simulate::run(seed, small_disks, trace.as_deref(), log).map(|()| true)
     } else {
         let seeds = seed..=seed.saturating_add(seeds.get() - 1);
         let time_limit = seconds.map(Duration::from_secs);
-        Campaign { seeds, trace, log, jobs, fail_fast, time_limit }.run()
+        Campaign { seeds, small_disks, trace, log, jobs, fail_fast, time_limit }.run()
     };
     match passed {
         Ok(true) => ExitCode::SUCCESS,

@@ -35,9 +35,14 @@ pub(crate) struct Report {
 }
 
 /// Simulates the plan of a seed, and prints a report.
-pub fn run(seed: u64, trace: Option<&Path>, log: Targets) -> io::Result<()> {
-    let report =
-        simulate(seed, trace, log, async move |cluster| crate::run::run(seed, cluster).await)?;
+pub fn run(seed: u64, small_disks: bool, trace: Option<&Path>, log: Targets) -> io::Result<()> {
+    let report = simulate(seed, trace, log, async move |cluster| {
+        if small_disks {
+            Box::pin(crate::small_disks::run(seed, cluster)).await
+        } else {
+            crate::run::run(seed, cluster).await
+        }
+    })?;
     println!("{}", serde_json::to_string(&report)?);
     Ok(())
 }

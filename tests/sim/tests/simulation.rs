@@ -49,6 +49,15 @@ fn fixed_seeds_pass() {
     }
 }
 
+/// R8, R14, R15.
+#[test]
+fn histories_on_small_disks_pass() {
+    let output = simulate(&["--small-disks", "--seed", "1", "--seeds", "12"]);
+    for event in ["Fill gets 507", "DeleteAndErase gets 200"] {
+        assert!(output.contains(&format!("  {event}\n")), "choose seeds with {event:?}:\n{output}");
+    }
+}
+
 #[test]
 fn a_seed_gives_the_same_trace_and_another_seed_does_not() {
     let (first, second) = (trace("5"), trace("5"));

@@ -96,6 +96,9 @@ pub trait Simulator: SimulatedLimits + Send + Sync {
     /// Size and free space of the disk, in bytes.
     fn disk_bytes(&self) -> (u64, u64);
 
+    /// Whether the free space follows the sizes of the process's files.
+    fn has_small_disk(&self) -> bool;
+
     /// Blocks the log writer for the time that the disk needs for its batch.
     fn wait_for_log_disk(&'static self);
 
@@ -125,6 +128,11 @@ pub fn set_simulator(simulator: Option<&'static dyn Simulator>) {
 #[inline]
 pub fn simulator() -> Option<&'static dyn Simulator> {
     SIMULATOR.get()
+}
+
+/// Whether this process's files reduce the free space that it measures.
+pub fn files_take_space() -> bool {
+    simulator().is_none_or(Simulator::has_small_disk)
 }
 
 /// Syncs the data of a file of the log.

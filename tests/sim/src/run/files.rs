@@ -90,9 +90,7 @@ impl FileClients {
         // The same part occurs several times in the run of dots.
         let words: String = (0..POOL_BYTES * 3 / 4).map(|_| rng.alphanumeric()).collect();
         let pool = words + &".".repeat(POOL_BYTES / 4);
-        let keeps_history = !(plan.lowers(Limit::HistoryBytes)
-            || plan.has(Fault::FullDisk)
-            || plan.has(Fault::ClockJump));
+        let keeps_history = !(plan.lowers(Limit::HistoryBytes) || plan.has(Fault::ClockJump));
         for number in 0..CLIENTS {
             let client = FileClient {
                 key: key.to_owned(),

@@ -22,7 +22,8 @@ struct SimulatedDriver {
     environment: Environment,
     client: Client,
     began: Instant,
-    may_drop_history: bool,
+    /// A jump of the time of day ages the versions.
+    has_clock_jumps: bool,
 }
 
 impl ModelClient {
@@ -33,7 +34,7 @@ impl ModelClient {
             environment: plan.model_environment(),
             client: Client::new(plan.load.routers[0].http_addr(), None),
             began: Instant::now(),
-            may_drop_history: plan.has(Fault::FullDisk) || plan.has(Fault::ClockJump),
+            has_clock_jumps: plan.has(Fault::ClockJump),
         };
         Ok(Some(Self(Session::open(driver, setup).await?)))
     }
@@ -71,6 +72,6 @@ impl Driver for SimulatedDriver {
     }
 
     fn may_have_dropped_history(&mut self) -> bool {
-        self.may_drop_history
+        self.has_clock_jumps
     }
 }

@@ -3,14 +3,17 @@
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::ops::{Range, RangeInclusive};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::cluster::Host;
 
-/// Size of every disk, in bytes.
-pub(crate) const DISK_BYTES: u64 = 1 << 40;
+/// Size of a disk that is not small, in bytes.
+const DISK_BYTES: u64 = 1 << 40;
+/// Bytes in which the used space is measured. The sizes of `RocksDB`'s files vary a little between
+/// runs, which a node must rarely notice.
+const MEASURED_BYTES: u64 = 64 << 10;
 /// Bytes that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 /// The files of a data directory that a process locks.
@@ -28,8 +31,14 @@ pub(crate) struct Machine {
     /// No fsync returns before this time.
     pub(crate) stalled_until_ms: u64,
     pub(crate) apply_delay: Duration,
-    /// `None` if the disk has ample space.
+    /// The free space, whatever the files take. `None` if the disk is small or has ample space.
     pub(crate) free_bytes: Option<u64>,
+    /// The size of a disk on which the data directory takes space.
+    pub(crate) small_disk_bytes: Option<u64>,
+    /// What other programs take of a small disk.
+    pub(crate) foreign_bytes: u64,
+    /// When the data directory was last measured, and its bytes.
+    pub(crate) measured: Option<(u64, u64)>,
 }
 
 impl Machine {
@@ -44,7 +53,23 @@ impl Machine {
             stalled_until_ms: 0,
             apply_delay: Duration::ZERO,
             free_bytes: None,
+            small_disk_bytes: None,
+            foreign_bytes: 0,
+            measured: None,
         }
+    }
+
+    /// Size and free space of the disk.
+    pub(crate) fn disk_bytes(&mut self, now_ms: u64) -> (u64, u64) {
+        let Some(size) = self.small_disk_bytes else {
+            return (DISK_BYTES, self.free_bytes.unwrap_or(DISK_BYTES));
+        };
+        let used = match self.measured {
+            Some((at_ms, used)) if at_ms == now_ms => used,
+            _ => allocated_bytes(&self.data_dir()).next_multiple_of(MEASURED_BYTES),
+        };
+        self.measured = Some((now_ms, used));
+        (size, size.saturating_sub(used + self.foreign_bytes))
     }
 
     pub(super) fn reboot(&mut self, now_ms: u64) {
@@ -72,6 +97,17 @@ impl Machine {
     pub(crate) fn wipe(&mut self) {
         self.starts += 1;
     }
+}
+
+/// The bytes that the files below a directory occupy, as `du` counts them.
+fn allocated_bytes(dir: &Path) -> u64 {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(found) if found.is_dir() => allocated_bytes(&entry.path()),
+        Ok(found) => found.blocks() * 512,
+        Err(_) => 0,
+    });
+    bytes.sum()
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

@@ -28,9 +28,8 @@ use tokio::sync::Notify;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
-use super::machine::{self, DISK_BYTES};
 use super::threads::Threads;
-use super::{World, socket};
+use super::{World, machine, socket};
 use crate::cluster::{ELECTION, Host};
 use crate::counters::{Counter, Counters};
 
@@ -284,7 +283,11 @@ impl Simulator for Process {
     }
 
     fn disk_bytes(&self) -> (u64, u64) {
-        (DISK_BYTES, self.world.machine(self.host).free_bytes.unwrap_or(DISK_BYTES))
+        self.world.machine(self.host).disk_bytes(self.world.now_ms())
+    }
+
+    fn has_small_disk(&self) -> bool {
+        self.world.machine(self.host).small_disk_bytes.is_some()
     }
 
     /// The whole time passes before the write, because the engine holds locks during its fsync.
