@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use http::Method;
 use ranch_config::Config;
 use ranch_proto::schema::{
-    KeyAncestors, PutTenant, Request, TenantRecord, meta_command::Action, op, request::Body,
+    PutTenant, Request, TenantRecord, meta_command::Action, op, request::Body,
 };
 use ranch_proto::{GroupId, ShardError};
 use tokio::time::sleep;
@@ -73,7 +73,7 @@ fn a_new_leader_accepts_no_write_on_full_disks() {
     });
 }
 
-/// R14: two tenants flood the disks from different shards. Ann is larger than both, and idle.
+/// R14, R15: two tenants flood the disks from different shards. Ann is larger than both, and idle.
 #[test]
 fn flooding_tenants_leave_others_their_room_and_history() {
     let tune = |config: &mut Config| config.storage.disk_reserve_mb = RESERVE_MB;
@@ -104,22 +104,18 @@ fn flooding_tenants_leave_others_their_room_and_history() {
         let low = findings(&mut admin, "disk_low").await.concat();
         assert!(low.contains(&format!("largest tenants are {} (8 MiB)", ann.id)), "{low}");
 
-        let history_after_deletion = async |tenant: &Tenant, undo_account| {
-            ranch.call(deletion(tenant, undo_account)).await;
+        let history_after_deletion = async |tenant: &Tenant| {
+            ranch.call(deletion(tenant)).await;
             usage_of(ranch.call(tenant.usage(false)).await).history_bytes
         };
-        assert!(
-            history_after_deletion(&ann, 0).await >= 8 * MIB,
-            "others have cost Ann her history"
-        );
-        assert!(history_after_deletion(&bob, 0).await < MIB, "the deletion has freed nothing");
-        assert!(history_after_deletion(&dan, 1).await > MIB, "an agent has erased the history");
+        assert!(history_after_deletion(&ann).await >= 8 * MIB, "others have cost Ann her history");
+        assert!(history_after_deletion(&bob).await > MIB, "his flood has cost Bob his history");
 
         // Another program takes the rest, and a part of the reserve.
         take_space(ranch, &free, room + 4 * MIB);
         sleep(BRIEFLY).await;
         assert_eq!(findings(&mut admin, "disk_full").await.len(), NODES.len());
-        assert!(history_after_deletion(&cat, 0).await > 0, "others have cost Cat her history");
+        assert!(history_after_deletion(&cat).await > 0, "others have cost Cat her history");
         let target = format!("/api/v2/admin/tenants/{}?force=true", bob.id);
         for patch in [r#"{"quota_mb": 1}"#, r#"{"enabled": false}"#] {
             let patched = admin.send(Method::PATCH, &target, &[], patch).await.unwrap();
@@ -148,11 +144,9 @@ async fn flood(ranch: &Ranch, tenant: &Tenant, free: &Cell<u64>) {
     }
 }
 
-/// A key with an `undo_account` may not erase history.
-fn deletion(tenant: &Tenant, undo_account: u64) -> Request {
+fn deletion(tenant: &Tenant) -> Request {
     let mut request = tenant.append("");
     let Some(Body::Command(command)) = &mut request.body else { panic!("not a command") };
     command.ops_mut()[0].set_kind(op::Kind::Delete);
-    command.author.ancestors = Some(Box::new(KeyAncestors { undo_account, key_ids: Vec::new() }));
     request
 }
