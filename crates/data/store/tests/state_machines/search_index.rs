@@ -83,7 +83,7 @@ proptest! {
         ),
     ) {
         let (mut with, mut without) = (indexed(9), indexed(9));
-        without.store().expire_search_indexes(true);
+        without.store().expire_search_indexes(0);
         for (ops, mut request, maintains) in steps {
             with.run(2, command(ops.clone()));
             without.run(2, command(ops));
@@ -104,7 +104,7 @@ proptest! {
 /// A replica with these scrolls and an index, and one that always scans them all.
 fn with_and_without(ops: &[Op]) -> [Replica; 2] {
     let mut replicas = [indexed(9), indexed(9)];
-    replicas[1].store().expire_search_indexes(true);
+    replicas[1].store().expire_search_indexes(0);
     apply_to(&mut replicas, ops);
     replicas[0].reader().maintain_search_index(TENANT);
     replicas
@@ -151,7 +151,7 @@ fn later_pages_read_only_their_results_and_the_changed_texts() {
             if costs.len() == 9 {
                 // The client repeats a request, and the node has lost its rankings.
                 compare(&replicas, &request);
-                (0..300).for_each(|_| replicas[0].store().expire_search_indexes(false));
+                (0..300).for_each(|_| replicas[0].store().expire_search_indexes(u64::MAX));
             }
             let deleted = delete(&format!("tasks/n{}", random(1_000)));
             apply_to(&mut replicas, &[task(random(1_000), random(1_000)), deleted]);
@@ -255,7 +255,7 @@ fn a_search_in_a_scope_ignores_other_scrolls() {
             replica.op(write(path, text));
         }
         if !has_index {
-            replica.store().expire_search_indexes(true);
+            replica.store().expire_search_indexes(0);
         }
         assert_eq!(uses_index(&replica, TENANT), has_index);
         let reader = replica.reader().within(std::slice::from_ref(&rule)).unwrap();
@@ -278,7 +278,7 @@ fn an_index_follows_an_installed_snapshot() {
     assert!(!uses_index(&target, TENANT), "a scan is faster than indexing the large text");
     target.reader().maintain_search_index(TENANT);
     assert!(uses_index(&target, TENANT));
-    source.store().expire_search_indexes(true);
+    source.store().expire_search_indexes(0);
     assert_eq!(search(&target, &words("leader")), search(&source, &words("leader")));
 }
 
@@ -296,7 +296,7 @@ fn a_restored_tenant_does_not_use_the_index_of_its_predecessor() {
     assert!(uses_index(&replica, TENANT));
     assert_eq!(leaders(&replica), ["Leader"]);
     replica.run(4, purge(5));
-    replica.store().expire_search_indexes(false);
+    replica.store().expire_search_indexes(u64::MAX);
     assert_eq!(replica.store().search_index_count(), 0, "no word of a purged tenant stays");
 }
 
@@ -328,7 +328,7 @@ fn indexes_stay_within_their_limits() {
         0,
         "neither writes nor small tenants make one"
     );
-    let wait = |seconds| (0..seconds).for_each(|_| replica.store().expire_search_indexes(false));
+    let wait = |seconds| (0..seconds).for_each(|_| replica.store().expire_search_indexes(u64::MAX));
     let gets_index = |tenant| {
         replica.reader().maintain_search_index(tenant);
         uses_index(&replica, tenant)
@@ -342,7 +342,7 @@ fn indexes_stay_within_their_limits() {
     assert_eq!(replica.store().search_index_count(), 0);
     assert!(gets_index("b"));
     assert_eq!(replica.store().search_overflow(), None);
-    replica.store().expire_search_indexes(true);
+    replica.store().expire_search_indexes(0);
     assert!(!gets_index("b"), "the disk is nearly full");
 }
 

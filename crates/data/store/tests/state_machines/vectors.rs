@@ -155,19 +155,19 @@ fn a_packed_copy_changes_no_result_and_ends_with_an_erasure() {
     let changes = changes.map(|(path, text)| write(path, text));
     replica.run(3, command([&changes[..], &[delete("n/0"), delete("n/1")]].concat()));
     catch_up(&mut replica, OPTIONS);
-    replica.store().expire_search_indexes(false);
+    replica.store().expire_search_indexes(u64::MAX);
     let with_changes = results(&replica);
     assert_eq!((replica.store().vector_copy_count(), with_changes[3].hits.len()), (1, 1));
-    replica.store().expire_search_indexes(true);
+    replica.store().expire_search_indexes(0);
     assert_eq!(replica.store().vector_copy_count(), 0);
     assert_eq!(results(&replica), with_changes);
 
-    replica.store().expire_search_indexes(false);
+    replica.store().expire_search_indexes(u64::MAX);
     let clear = storing(StoreVectors { clear: true, ..StoreVectors::default() });
     for removal in [erasure("n/7"), clear] {
         copy(&replica);
         replica.run(4, removal);
-        replica.store().expire_search_indexes(false);
+        replica.store().expire_search_indexes(u64::MAX);
         assert_eq!(replica.store().vector_copy_count(), 0);
     }
 }

@@ -36,6 +36,8 @@ pub(crate) type IndexKey = (GroupId, String);
 pub(crate) enum IndexingError {
     #[error("the search indexes are full; raise [storage] search_index_mb")]
     NoSpace,
+    #[error("the disk has too little free space")]
+    NoDiskSpace,
     #[error("cannot write the search index: {0}")]
     Write(io::Error),
     #[error("the index is not needed any more, or the disk is nearly full")]
@@ -154,9 +156,17 @@ impl IndexCache {
         self.rankings.remove_if(|_| true);
         let reservation =
             self.space.reserve(bytes.len(), memory).filter(|_| self.space.is_half_free());
-        self.space
-            .store(bytes, reservation.ok_or(IndexingError::NoSpace)?)
-            .map_err(IndexingError::Write)
+        let reservation = reservation.ok_or_else(|| self.lack(bytes.len()))?;
+        self.space.store(bytes, reservation).map_err(IndexingError::Write)
+    }
+
+    /// Why there is no room for a segment of `bytes`.
+    fn lack(&self, bytes: usize) -> IndexingError {
+        if self.space.fits_disk(bytes) {
+            IndexingError::NoSpace
+        } else {
+            IndexingError::NoDiskSpace
+        }
     }
 
     /// Keeps a ranking that is current at `usage`, if there is room.
@@ -215,7 +225,7 @@ impl IndexCache {
                 .iter()
                 .filter(|(_, entry)| entry.index.is_some() && entry.idle_s >= EVICTABLE_AFTER_S);
             let oldest = evictable.max_by_key(|(_, entry)| entry.idle_s);
-            let key = oldest.ok_or(IndexingError::NoSpace)?.0.clone();
+            let key = oldest.ok_or_else(|| self.lack(bytes.len()))?.0.clone();
             entries.remove(&key);
         }
     }
@@ -232,13 +242,11 @@ impl IndexCache {
         !self.is_closed.load(Relaxed) && !self.is_disk_scarce.load(Relaxed)
     }
 
-    /// Drops the indexes that are idle or not `is_valid`. If disk space is scarce, drops all
-    /// indexes.
-    pub(crate) fn tick(
-        &self,
-        is_disk_scarce: bool,
-        is_valid: impl Fn(&IndexKey, &UsageRow) -> bool,
-    ) {
+    /// Drops the indexes that are idle or not `is_valid`. If the disk has no `spare_bytes`, drops
+    /// all indexes.
+    pub(crate) fn tick(&self, spare_bytes: u64, is_valid: impl Fn(&IndexKey, &UsageRow) -> bool) {
+        let is_disk_scarce = spare_bytes == 0;
+        self.space.set_spare_bytes(spare_bytes);
         self.is_disk_scarce.store(is_disk_scarce, Relaxed);
         self.rankings.tick(&is_valid);
         self.overflows.lock().retain(|_, age_s| {
@@ -287,11 +295,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_index_that_does_not_fit_the_disk_is_neither_written_nor_built_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = IndexCache::new(dir.path().to_owned(), 1 << 20, 16);
+        let key = (GroupId(1), "will".to_owned());
+        let store = || cache.store(vec![0; 1 << 20], 0);
+        cache.tick(3 << 20, |_, _| true);
+        let permit = cache.begin_build(&key).unwrap();
+        let first = store().unwrap();
+        cache.tick(2 << 20, |_, _| true);
+        cache.fail(&key, &store().unwrap_err());
+        drop((first, permit));
+        cache.tick(3 << 20, |_, _| true);
+        assert!(cache.begin_build(&key).is_none());
+        assert!(cache.overflows().is_empty(), "more memory would not help");
+    }
+
+    #[test]
     fn a_build_continues_until_its_shard_leaves() {
         let (cache, key) = (IndexCache::new(PathBuf::new(), 1, 1), (GroupId(1), "will".to_owned()));
         let _permit = cache.begin_build(&key).unwrap();
         for _ in 0..2 * RETRY_AFTER_S {
-            cache.tick(false, |_, _| true);
+            cache.tick(u64::MAX, |_, _| true);
             assert!(cache.is_wanted(&key));
         }
         cache.remove_group(key.0);

@@ -1,6 +1,7 @@
 //! The memory and files of a node's search indexes.
 //!
 //! The files have no names. So the system frees them when they are closed, also after a crash.
+//! Together they take at most half of the disk's spare space, so that they never make it scarce.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -8,6 +9,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ranch_search::Storage;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -23,6 +25,9 @@ pub(crate) struct IndexSpace {
     dir: PathBuf,
     memory: Arc<Semaphore>,
     disk: Arc<Semaphore>,
+    disk_bytes: usize,
+    /// Bytes of files for which the disk has spare space.
+    fitting_bytes: AtomicUsize,
     pub(super) memory_bytes: usize,
     /// Minimum bytes that are charged for a file, which limits the number of open files.
     file_cost_min: usize,
@@ -54,7 +59,30 @@ impl IndexSpace {
         // A semaphore grants no more at once.
         let file_cost_min = (disk_bytes / files_max.max(1)).min(u32::MAX as usize);
         let disk = limit(disk_bytes.min(file_cost_min.saturating_mul(files_max)));
-        Self { dir, memory: limit(memory_bytes), disk, memory_bytes, file_cost_min }
+        Self {
+            dir,
+            memory: limit(memory_bytes),
+            disk_bytes: disk.available_permits(),
+            disk,
+            fitting_bytes: AtomicUsize::new(usize::MAX),
+            memory_bytes,
+            file_cost_min,
+        }
+    }
+
+    fn file_bytes(&self) -> usize {
+        self.disk_bytes - self.disk.available_permits()
+    }
+
+    /// Sets the disk space that optional work may use besides the existing files.
+    pub(crate) fn set_spare_bytes(&self, bytes: u64) {
+        let spare = usize::try_from(bytes).unwrap_or(usize::MAX);
+        self.fitting_bytes.store(spare.midpoint(self.file_bytes()), Relaxed);
+    }
+
+    /// Whether the disk has spare space for a segment that stores `stored` bytes.
+    pub(crate) fn fits_disk(&self, stored: usize) -> bool {
+        stored < FILE_BYTES_MIN || self.file_bytes() + stored <= self.fitting_bytes.load(Relaxed)
     }
 
     pub(crate) fn is_half_free(&self) -> bool {
@@ -64,6 +92,9 @@ impl IndexSpace {
 
     /// Reserves space for a segment that stores `stored` bytes and needs `memory` bytes besides.
     pub(crate) fn reserve(&self, stored: usize, memory: usize) -> Option<Reservation> {
+        if !self.fits_disk(stored) {
+            return None;
+        }
         let (memory, disk) = if stored < FILE_BYTES_MIN {
             (memory + stored, 0)
         } else {

@@ -38,14 +38,14 @@ const CHANGE_COST: u64 = 1 << 10;
 const REPORTED_MAX: usize = 5;
 
 impl StateStore {
-    /// Drops the search indexes of idle and purged tenants, and all of them if the disk is
-    /// `scarce`. The caller repeats this every second.
-    pub fn expire_search_indexes(&self, scarce: bool) {
-        self.search_indexes.tick(scarce, |(group, tenant), usage| {
+    /// Drops the search indexes of idle and purged tenants, and all of them if the disk has no
+    /// `spare_bytes` for optional work. The caller repeats this every second.
+    pub fn expire_search_indexes(&self, spare_bytes: u64) {
+        self.search_indexes.tick(spare_bytes, |(group, tenant), usage| {
             usage_row(&View::latest(self), *group, tenant).is_ok_and(|now| usage.precedes(&now))
         });
         let version = |key: &IndexKey| vector_copy::version(&View::latest(self), key);
-        self.search_indexes.vectors.tick(|key| version(key).filter(|_| !scarce));
+        self.search_indexes.vectors.tick(|key| version(key).filter(|_| spare_bytes > 0));
     }
 
     /// The tenants that are searched without an index for lack of space, if there are any.
