@@ -46,5 +46,6 @@ pub use node::Node;
 pub use options::NodeOptions;
 pub use ranch_store::background::wait_for_threads;
 pub use server::local_shards::LocalShards;
+pub use storage::ballast::make_room_to_start;
 pub use storage::dump::{Dump, DumpFilter};
 pub use storage::salvage::{SalvageError, salvage, write_import_line};

@@ -22,6 +22,8 @@ use crate::tasks::{Outcome, Task, TaskError};
 
 /// Minimum bytes of log for which a nearly full disk causes an early flush.
 const EARLY_FLUSH_BYTES: u64 = 4 << 20;
+/// Bytes of the log's preallocated space below which it needs free space soon.
+const LOG_SPACE_LOW: u64 = 3 << 20;
 
 /// Sends the heartbeats of all groups that this node leads together, so that they share messages on
 /// the links.
@@ -199,17 +201,27 @@ pub(crate) async fn reclaim_space(storage: Arc<Storage>) -> Outcome {
 
 /// Frees log segments and unused search indexes, and adapts compactions to the free space.
 pub(crate) async fn collect_garbage(storage: Arc<Storage>) -> Outcome {
-    let (store, log) = (Arc::clone(&storage.store), storage.log.clone());
-    if storage.disk.is_filling() {
-        // Both write to the disk.
-        return Ok(());
-    }
-    let disk = storage.disk.space();
     let collecting = host::spawn_blocking(move || {
-        store.expire_search_indexes(disk.scarce);
-        let of_log = log.collect_garbage(disk).map_err(|error| error.to_string());
-        of_log.and(store.adjust_compactions(disk).map_err(|error| error.to_string()))
+        let Storage { store, log, disk, .. } = &*storage;
+        store.expire_search_indexes(disk.spare_bytes());
+        if disk.is_filling() {
+            // The rest writes to the disk.
+            return Ok(());
+        }
+        let of_log = log.collect_garbage(disk.space()).map_err(|error| error.to_string());
+        if disk.is_full() && needs_space(&storage) {
+            disk.ask_for_space();
+        }
+        of_log.and(store.adjust_compactions(disk.space()).map_err(|error| error.to_string()))
     });
     // Joining fails only if the process is ending.
     collecting.await.unwrap_or(Ok(())).map_err(TaskError::Failed)
+}
+
+/// Whether there is space to free, or deletions cannot continue without free space.
+fn needs_space(Storage { store, log, disk, .. }: &Storage) -> bool {
+    store.has_space_to_reclaim()
+        || disk.has_stopped_database()
+        || !store.has_room_in_memory()
+        || log.allocated_bytes() < LOG_SPACE_LOW
 }

@@ -1,6 +1,7 @@
 //! The data directory of a node: its identity, its databases, the list of its replicas, and the
 //! free space on its disk.
 
+pub(crate) mod ballast;
 pub(crate) mod disk;
 pub(crate) mod dump;
 pub(crate) mod erasure;

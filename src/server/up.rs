@@ -117,6 +117,9 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
     if let Err(error) = plan.check_ports() {
         return Err(lock::running(plan.root()).map_or(error, CliError::from));
     }
+    for node in plan.local().nodes() {
+        ranch_node::make_room_to_start(&node.data_dir);
+    }
     let _lock = lock::acquire(plan.root())?;
     plan.prepare()?;
     let admin_key = plan.admin_key()?;

@@ -28,13 +28,18 @@ const REFUSED_WITHIN: Duration = Duration::from_secs(3);
 const WRITABLE_WITHIN: Duration = Duration::from_secs(10);
 const AT: &str = "1.1.1/1.1.1/1.1.1";
 
+/// The command that makes a file system.
+type Mkfs = &'static [&'static str];
+const EXT4: Mkfs = &["mkfs.ext4", "-q", "-m", "0"];
+const XFS: Mkfs = &["mkfs.xfs", "-q"];
+
 /// A mounted file system; unmounted when dropped.
 struct Disk {
     mount: PathBuf,
 }
 
 impl Disk {
-    fn make(dir: &Path, node: u32, mib: u64) -> Self {
+    fn make(dir: &Path, node: u32, mib: u64, mkfs: Mkfs) -> Self {
         let (image, mount) = (dir.join(format!("{node}.img")), dir.join(format!("{node}")));
         fs::create_dir(&mount).unwrap();
         fs::File::create(&image).unwrap().set_len(mib << 20).unwrap();
@@ -42,8 +47,8 @@ impl Disk {
             let done = Command::new(program).args(args).arg(&image).arg(path).status().unwrap();
             assert!(done.success(), "{program}");
         };
-        let made = Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image).status().unwrap();
-        assert!(made.success(), "mkfs.ext4");
+        let made = Command::new(mkfs[0]).args(&mkfs[1..]).arg(&image).status().unwrap();
+        assert!(made.success(), "{mkfs:?}");
         run("mount", &["-o", "loop"], &mount);
         fs::create_dir(mount.join("data")).unwrap();
         Self { mount }
@@ -83,7 +88,8 @@ impl Disk {
             let end = || filler.metadata().unwrap().len();
             while rustix::fs::fallocate(&filler, flags, end(), step).is_ok() {}
         }
-        !has_reserve && self.free_bytes() < 1 << 16
+        // XFS keeps some space that it gives to no file.
+        !has_reserve && self.free_bytes() < 1 << 19
     }
 
     fn free(&self) {
@@ -100,6 +106,10 @@ impl Drop for Disk {
 /// Starts a ranch whose nodes have separate disks. Returns it with a tenant's key, or `None` if
 /// this user may not mount file systems.
 async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)> {
+    ranch_on(EXT4, mib).await
+}
+
+async fn ranch_on(mkfs: Mkfs, mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)> {
     if !rustix::process::geteuid().is_root() {
         skip("only root can mount the small file systems of this test");
         return None;
@@ -108,7 +118,7 @@ async fn ranch_on_disks(mib: u64) -> Option<(Ranch, String, Vec<Disk>, TempDir)>
     let flush_interval_ms = StorageConfig::default().flush_interval_ms;
     let layout = Layout { flush_interval_ms, ..Layout::default() };
     let mut ranch = Ranch::prepare(BINARY, &layout).unwrap();
-    let disks = ranch.node_ids().into_iter().map(|id| Disk::make(place.path(), id, mib));
+    let disks = ranch.node_ids().into_iter().map(|id| Disk::make(place.path(), id, mib, mkfs));
     let disks: Vec<_> = disks.collect();
     for (id, disk) in ranch.node_ids().into_iter().zip(&disks) {
         symlink(disk.mount.join("data"), &ranch.node_config(id).unwrap().data_dir).unwrap();
@@ -234,6 +244,93 @@ async fn nodes_outlast_disks_without_a_free_byte() {
     wait_until_healthy(&mut ranch).await;
 }
 
+/// Takes every byte of the disks, also those that the nodes' reserve files held.
+async fn take_the_last_byte(disks: &[Disk]) {
+    disks.iter().for_each(Disk::fill);
+    let is_taken = async || disks.iter().all(Disk::take_the_rest).then_some(());
+    until("the reserves to be used up", LIMIT, is_taken).await.unwrap();
+}
+
+/// Stores `count` texts of 256 KiB that hardly compress, in the folder `big/`.
+async fn store_large_texts(client: &mut Client, count: u64) {
+    let mut random = fastrand::Rng::with_seed(8);
+    for number in 0..count {
+        let text: String = (0..256 << 10).map(|_| random.alphanumeric()).collect();
+        let written = client.write("p", &format!("big/{number}"), text).await.unwrap();
+        assert_eq!(written.status, 200, "{}", written.text());
+    }
+}
+
+/// Repeats a deletion until it succeeds.
+async fn delete_eventually(client: &mut Client, target: &str) {
+    let delete = async || {
+        let answer = client.call(Method::DELETE, target).await.ok()?;
+        println!("{target}: {} {}", answer.status, answer.text());
+        matches!(answer.status, 200 | 404).then_some(())
+    };
+    until("a deletion to succeed", LIMIT, delete).await.unwrap();
+}
+
+/// R8: after another program has taken the last byte, nodes serve reads, start, and are freed by
+/// an erasure and a purge. The other program's file stays.
+async fn nodes_are_freed_without_a_free_byte(mkfs: Mkfs) {
+    let Some((mut ranch, key, disks, _place)) = ranch_on(mkfs, 400).await else { return };
+    let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
+    assert_eq!(client.write("p", AT, "text").await.unwrap().status, 200);
+    let big = ranch.add_tenant("big").await.unwrap();
+    for (is_killed, owner, target, freeing_key) in [
+        (false, key.as_str(), "/api/v2/delete/big/?p=p&recursive=true&erase=true", key.as_str()),
+        (true, big.as_str(), "/api/v2/admin/tenants/big?purge=true", ADMIN_KEY),
+    ] {
+        store_large_texts(&mut ranch.client(Some(owner)).with_limit(LIMIT), 200).await;
+        take_the_last_byte(&disks).await;
+        if is_killed {
+            for _ in 0..2 {
+                ranch.kill_all_nodes().unwrap();
+                assert!(disks.iter().all(Disk::take_the_rest));
+                ranch.start_all().unwrap();
+                let read = async || client.read("p", AT).await.ok().filter(|it| it.status == 200);
+                until("a read after the start", LIMIT, read).await.unwrap();
+            }
+        }
+        assert_eq!(client.read("p", AT).await.unwrap().text(), "text");
+        delete_eventually(&mut ranch.client(Some(freeing_key)).with_limit(LIMIT), target).await;
+        let write = async || client.write("p", AT, "text").await.ok().filter(|it| it.status == 200);
+        until("writes to succeed", LIMIT, write).await.unwrap();
+        assert!(ranch.node_ids().into_iter().all(|id| ranch.node(id).unwrap().is_running()));
+        disks.iter().for_each(Disk::free);
+        let is_restored = |disk: &Disk| disk.mount.join("data/reserve").exists();
+        let are_restored = async || disks.iter().all(is_restored).then_some(());
+        until("the nodes to reserve space again", LIMIT, are_restored).await.unwrap();
+        wait_until_healthy(&mut ranch).await;
+    }
+}
+
+#[tokio::test]
+async fn nodes_are_freed_without_a_free_byte_on_ext4() {
+    nodes_are_freed_without_a_free_byte(EXT4).await;
+}
+
+#[tokio::test]
+async fn nodes_are_freed_without_a_free_byte_on_xfs() {
+    nodes_are_freed_without_a_free_byte(XFS).await;
+}
+
+/// R8, R10: a replica whose disk alone is full learns of the purge that frees it.
+#[tokio::test]
+async fn one_full_disk_is_freed_by_a_purge() {
+    let Some((mut ranch, _, disks, _place)) = ranch_on_disks(400).await else { return };
+    let big = ranch.add_tenant("big").await.unwrap();
+    store_large_texts(&mut ranch.client(Some(&big)).with_limit(LIMIT), 280).await;
+    wait_until_healthy(&mut ranch).await;
+    take_the_last_byte(&disks[..1]).await;
+    let mut admin = ranch.client(Some(ADMIN_KEY)).with_limit(LIMIT);
+    delete_eventually(&mut admin, "/api/v2/admin/tenants/big?purge=true").await;
+    let is_freed = async || (disks[0].free_bytes() > 40 << 20).then_some(());
+    until("the disk to be freed", 3 * LIMIT, is_freed).await.unwrap();
+    wait_until_healthy(&mut ranch).await;
+}
+
 /// R6, R8: one full disk prevents no write, whichever node leads, and the node catches up
 /// afterwards.
 #[tokio::test]
@@ -248,7 +345,7 @@ async fn one_full_disk_prevents_no_write() {
         ranch.wait_cluster("a leader with free disk space", LIMIT, has_moved).await.unwrap();
         ranch.start_all().unwrap();
         running.progress(100, LIMIT).await.expect("requests succeed");
-        // Dropping the history would free nothing on that disk.
+        // R15: a full disk costs no history.
         let mut client = ranch.client(Some(&key)).with_limit(LIMIT);
         let written = client.write("undo", AT, "hay").await.unwrap();
         assert_eq!(client.delete("undo", AT).await.unwrap().status, 200);

@@ -173,7 +173,8 @@ impl TrackCatchUps {
 
     /// A member with a full disk refuses entries, so it never reaches the deletions that would free
     /// its disk. Purging the log gets it a snapshot, which skips what was written and deleted
-    /// meanwhile.
+    /// meanwhile. A leader may have missed the shrinking, so a member that has stood still for the
+    /// whole window gets one, too.
     fn relieve_full_disk(
         &self,
         leader: &GroupStatus,
@@ -183,7 +184,9 @@ impl TrackCatchUps {
         let group = GroupId(leader.group);
         let bytes = self.groups.stored_bytes(group);
         history.shard_bytes_max = history.shard_bytes_max.max(bytes);
-        if history.shard_bytes_max - bytes > history.shard_bytes_max / SHRUNK_PART
+        let has_shrunk = history.shard_bytes_max - bytes > history.shard_bytes_max / SHRUNK_PART;
+        let oldest = history.samples.iter().nth_back(WINDOW_SAMPLES);
+        if (has_shrunk || oldest.is_some_and(|then| then.matched() == member.matched))
             && history.is_behind(member.matched)
             && self.admission.is_full(ReplicaId(member.replica).node())
         {

@@ -7,6 +7,8 @@
 //!
 //! The file grows with the databases, because flushes and compactions need at most as much space as
 //! the databases occupy.
+//!
+//! If that space is lost too, the [ballast](super::ballast) lets the node start and free space.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -23,6 +25,7 @@ use rustix::io::Errno;
 use tokio::sync::Notify;
 
 use crate::error::NodeError;
+use crate::storage::ballast::{Ballast, Need, OPEN_BYTES, hinders_start};
 use crate::storage::identity::file_error;
 
 /// Time between two measurements.
@@ -73,6 +76,8 @@ pub(crate) struct Disk {
     /// The state database has stopped for lack of space, and has not resumed yet.
     has_stopped_database: AtomicBool,
     is_filling: AtomicBool,
+    is_open: AtomicBool,
+    needs_space: AtomicBool,
     free: AtomicU64,
     used: AtomicU64,
     reserve: AtomicU64,
@@ -89,6 +94,7 @@ impl Disk {
         let mut watcher = Watcher {
             dir: dir_owned,
             file,
+            ballast: host::files_take_space().then(|| Ballast::in_dir(dir)),
             reserve_max,
             data: 0,
             measurements: 0,
@@ -149,6 +155,22 @@ impl Disk {
         DiskSpace { free_bytes, scarce: free_bytes < self.reserve_bytes() * SCARCE }
     }
 
+    /// Free bytes that optional work may use: those that leave the disk's space not scarce.
+    pub(crate) fn spare_bytes(&self) -> u64 {
+        self.free_bytes().saturating_sub(self.reserve_bytes() * SCARCE)
+    }
+
+    /// Says that work which frees space is waiting. It gets the ballast if most of the reserve is
+    /// gone. The caller repeats this while the work waits.
+    pub(crate) fn ask_for_space(&self) {
+        self.needs_space.store(true, Relaxed);
+    }
+
+    /// Says that the databases are open, so that the ballast keeps space for the next start.
+    pub(crate) fn set_open(&self) {
+        self.is_open.store(true, Relaxed);
+    }
+
     /// Free bytes, including those that the reserve file occupies.
     pub(crate) fn free_bytes(&self) -> u64 {
         self.free.load(Relaxed)
@@ -183,7 +205,7 @@ impl Disk {
     /// Waits until databases can be opened, which writes to the disk.
     pub(crate) async fn wait_to_open(&self) {
         let mut logged = false;
-        while self.level() == Level::Exhausted {
+        while self.free_bytes() < OPEN_BYTES {
             if !logged {
                 tracing::error!(
                     free_mb = self.free_bytes() >> 20,
@@ -200,6 +222,7 @@ impl Disk {
 struct Watcher {
     dir: PathBuf,
     file: PathBuf,
+    ballast: Option<Ballast>,
     reserve_max: u64,
     /// Size of the databases, in bytes; not more than the reserve.
     data: u64,
@@ -237,7 +260,11 @@ impl Watcher {
             self.data =
                 databases.iter().fold(0, |bytes, dir| add_size(dir, bytes, self.reserve_max));
         }
-        let usage = self.measure(allocated)?;
+        let mut usage = self.measure(allocated)?;
+        if is_data_due {
+            self.adjust_ballast(disk, &usage);
+            usage = self.measure(allocated)?;
+        }
         let is_above = usage.free + usage.allocated >= usage.reserve;
         self.above_reserve = if is_above { self.above_reserve.saturating_add(1) } else { 0 };
         let (level, action) = usage.assess(before);
@@ -268,6 +295,25 @@ impl Watcher {
             disk.changed.notify_waiters();
         }
         Ok(())
+    }
+
+    fn adjust_ballast(&mut self, disk: &Disk, usage: &DiskUsage) {
+        let Some(ballast) = &self.ballast else { return };
+        let total = usage.free + usage.allocated;
+        let is_asked = disk.needs_space.swap(false, Relaxed);
+        let is_short = is_asked && total < usage.reserve / 2 && !disk.is_filling();
+        let need = match disk.is_open.load(Relaxed) {
+            false if is_short || hinders_start(total) => Need::Start,
+            true if is_short => Need::Work,
+            _ => Need::Nothing,
+        };
+        // The ballast must not be what makes the disk refuse writes.
+        let spare = total.saturating_sub(usage.reserve * 2).min(usage.free / 2);
+        let adjusted = ballast.adjust(need, usage.file_bytes / 2, usage.free, spare);
+        // After other errors, a later measurement decides again.
+        if adjusted.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported) {
+            self.ballast = None;
+        }
     }
 
     /// Measures the fullest of the disks that hold the data directory, the log and the state.

@@ -153,6 +153,7 @@ impl Round<'_> {
                 Ok(false) => "the disk is nearly full, or a reader still needs the data".to_owned(),
                 Err(error) => error.to_string(),
             };
+            self.storage.disk.ask_for_space();
             if Instant::now() >= self.due && !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!("deleted data is not erased in time: cannot {what}: {reason}");
             }

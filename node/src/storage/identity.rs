@@ -151,8 +151,16 @@ pub(crate) fn write_toml(path: &Path, file: &impl Serialize) -> Result<(), NodeE
 }
 
 /// Replaces a file atomically and durably: after a crash it is either the old one or the new one.
+/// An unchanged file needs no disk space.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), NodeError> {
-    atomic_file::write(path, bytes, atomic_file::SHARED).map_err(file_error("write", path))
+    let written = if fs::read(path).is_ok_and(|old| old == bytes) {
+        fs::File::open(path)
+            .and_then(|file| file.sync_all())
+            .and_then(|()| atomic_file::sync_dir(atomic_file::parent(path)))
+    } else {
+        atomic_file::write(path, bytes, atomic_file::SHARED)
+    };
+    written.map_err(file_error("write", path))
 }
 
 /// Converts an I/O error on `path`, for `map_err`.

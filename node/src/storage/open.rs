@@ -49,6 +49,7 @@ pub(crate) async fn open_data(
             Err(error) => recovery.recover(error).await?,
         }
     };
+    disk.set_open();
     links.options().cluster_id.write().clone_from(&data.identity.cluster_id);
     Ok(data)
 }
@@ -69,6 +70,7 @@ async fn open_with_space(
             // Opening a database writes to the disk, so it can fail for lack of space.
             Err(error) if error.data_loss().is_none() && recovery.disk.is_full() => {
                 tracing::error!("{error}; the disk is full, so this node tries again");
+                recovery.disk.ask_for_space();
                 recovery.disk.changed_or_a_second().await;
             }
             opened => return opened,

@@ -9,6 +9,14 @@ pub struct DiskSpace {
     pub scarce: bool,
 }
 
+impl DiskSpace {
+    /// Bytes that one step of background work may write before it frees any. The other half stays
+    /// for the log and for flushes, on which deletions, erasures and revocations depend.
+    pub fn work_bytes(self) -> u64 {
+        self.free_bytes / 2
+    }
+}
+
 impl Default for DiskSpace {
     /// Unlimited space.
     fn default() -> Self {

@@ -9,10 +9,6 @@ use rocksdb::{ErrorKind, LogLevel, Options};
 /// log does not wait for the whole file.
 const BYTES_PER_SYNC: u64 = 1 << 20;
 
-/// Bytes by which the file with the list of tables grows. `RocksDB`'s default, 4 MiB, would be most
-/// of an empty database.
-const MANIFEST_STEP_BYTES: usize = 64 << 10;
-
 /// Refill period of the rate limiter, in microseconds. With `RocksDB`'s default, which is ten times
 /// longer, the disk would receive the writes of a tenth of a second at once.
 const RATE_PERIOD_US: i64 = 10_000;
@@ -27,12 +23,17 @@ pub const WRITE_BYTES_PER_S: u64 = 128 << 20;
 /// first five bytes of a key. The next row of that kind usually belongs next to it.
 const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.5";
 
+/// Keeps a compaction from allocating as much as its input, even if it drops all of that. On a
+/// nearly full disk, it would take the last byte.
+const NO_PREALLOCATION: &str = "allow_fallocate=false";
+
 /// Common options: few background threads, a rate limit for flushes and compactions, and little
 /// logging.
 pub fn options(bytes_per_s: u64) -> Options {
     let mut defaults = Options::default();
-    // The bindings have no setter for this option. It affects only the speed.
-    let mut options = defaults.get_options_from_string(INSERT_HINTS).unwrap_or(defaults);
+    // The bindings have no setters for these options. A test checks that they are accepted.
+    let named = format!("{INSERT_HINTS};{NO_PREALLOCATION}");
+    let mut options = defaults.get_options_from_string(named.as_str()).unwrap_or(defaults);
     options.set_max_background_jobs(2);
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     let bytes_per_s = i64::try_from(bytes_per_s).unwrap_or(i64::MAX);
@@ -40,7 +41,6 @@ pub fn options(bytes_per_s: u64) -> Options {
     if host::simulator().is_none() {
         options.set_ratelimiter(bytes_per_s, RATE_PERIOD_US, RATE_FAIRNESS);
     }
-    options.set_manifest_preallocation_size(MANIFEST_STEP_BYTES);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(4);
     options.set_stats_dump_period_sec(0);
@@ -107,7 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn rocksdb_accepts_the_insert_hints() {
-        assert_eq!(Options::default().get_options_from_string(INSERT_HINTS).err(), None);
+    fn rocksdb_accepts_the_named_options() {
+        for option in [INSERT_HINTS, NO_PREALLOCATION] {
+            assert_eq!(Options::default().get_options_from_string(option).err(), None);
+        }
     }
 }

@@ -36,7 +36,7 @@ impl Attempts {
         let refusals = self.refusals.lock();
         let refusal = refusals.get(&group).filter(|refusal| Instant::now() < refusal.until);
         let (needed, free) = (refusal.map_or(0, |it| it.needed_free_bytes), disk.free_bytes());
-        if disk.level() == Level::Exhausted || free < disk.reserve_bytes() / 2 {
+        if disk.level() == Level::Exhausted {
             return needed.max(disk.reserve_bytes()).saturating_sub(free).max(1);
         }
         needed.saturating_sub(free)

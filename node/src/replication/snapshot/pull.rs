@@ -90,6 +90,8 @@ impl Pull {
             return snapshot.decline(store, core).await.map(Kind::Done);
         }
         let (attempts, disk) = (&self.snapshots.attempts, &self.storage.disk);
+        // The snapshot may bring the deletions that free this disk.
+        disk.ask_for_space();
         if let missing_bytes @ 1.. = attempts.missing_bytes(self.group, disk) {
             return Ok(Kind::MissingBytes(missing_bytes));
         }
@@ -119,8 +121,15 @@ impl Pull {
         let work = move || {
             let Pull { storage, group, steps, .. } = &*link.pull;
             let store = &storage.store;
+            let mut pulled = pull_snapshot(store, *group, meta, &link, Arc::clone(steps));
+            // A snapshot that cannot be completed must not keep the disk full for other groups.
+            if matches!(pulled, Err(StateError::Snapshot(SnapshotFault::NoSpace { .. })))
+                && storage.disk.is_full()
+            {
+                pulled = store.discard_inbox(*group).and(pulled);
+            }
             // Sending fails if the transfer has ended. The next one finds the inbox.
-            let _ = done.send(pull_snapshot(store, *group, meta, &link, Arc::clone(steps)));
+            let _ = done.send(pulled);
         };
         background::spawn_urgent(format!("stage-{}", self.group), work).map_err(|_| LOST)?;
         let forward = async move {

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -170,6 +170,8 @@ fn open_file(path: &Path) -> io::Result<File> {
 /// Returns whether the file now occupies this space. Not every file system supports preallocation.
 fn allocate(file: &File, bytes: usize) -> bool {
     fallocate(file, FallocateFlags::KEEP_SIZE, 0, bytes as u64).is_ok()
+        // A full XFS refuses even space that the file already has.
+        || file.metadata().is_ok_and(|found| found.blocks() * 512 >= bytes as u64)
 }
 
 fn write(file: &File, blocks: &[u8], offset: u64) -> io::Result<()> {

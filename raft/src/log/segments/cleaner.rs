@@ -39,7 +39,7 @@ pub(super) fn run(segments: &Segments, disk: DiskSpace) -> Result<(), EngineErro
     let full = segments.rows.index.read().full_segments();
     let gain_min = if disk.scarce { SCARCE_GAIN_MIN } else { GAIN_MIN };
     for (segment, usage) in worth_freeing(&full, gain_min) {
-        let fits = usage.live + BATCH_BYTES as u64 <= disk.free_bytes;
+        let fits = usage.live + BATCH_BYTES as u64 <= disk.work_bytes();
         if !fits || moved_bytes >= segments.moved_bytes_max {
             break;
         }
@@ -65,7 +65,7 @@ pub(super) fn replace_all(segments: &Segments, disk: DiskSpace) -> Result<(), En
     drop(appender);
     let full = segments.rows.index.read().full_segments();
     for (segment, usage) in full {
-        if usage.live + BATCH_BYTES as u64 > disk.free_bytes {
+        if usage.live + BATCH_BYTES as u64 > disk.work_bytes() {
             let detail = "too little free disk space to move its entries".to_owned();
             return Err(EngineError::NoSpace { detail });
         }

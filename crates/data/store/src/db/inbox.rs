@@ -122,6 +122,9 @@ impl InboxSlot {
 
 impl Inbox {
     pub(crate) fn open(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
+        if !store.has_space_to_flush() {
+            return Err(SnapshotFault::NoSpace { missing_bytes: store.unflushed_bytes() }.into());
+        }
         let slot = store.inboxes.slot(group);
         let mut state = slot.unsealed()?;
         (state.epoch, state.is_clear) = (state.epoch + 1, false);
@@ -285,6 +288,11 @@ impl StateStore {
             slot.discard(&mut state, self, group)?;
         }
         Ok(View::snapshot(self))
+    }
+
+    /// Frees what a group has received of an unfinished snapshot. Blocks on the disk.
+    pub fn discard_inbox(&self, group: GroupId) -> Result<(), StateError> {
+        self.view_without_inbox(group).map(drop)
     }
 
     /// Removes the tables that do not belong to the current rows of a group.

@@ -73,6 +73,8 @@ pub struct StateStore {
     /// Database snapshots below this sequence number keep a full disk from being freed.
     pub(super) awaited_sequence: AtomicU64,
     pub(crate) compacts_rarely: AtomicBool,
+    /// Compactions of the usual size would not fit on the disk.
+    pub(super) is_disk_tight: AtomicBool,
     pub(super) base_level: Mutex<BaseLevel>,
     pub(super) deleted: Mutex<Backlog>,
 }
@@ -147,6 +149,7 @@ impl StateStore {
             collector: Mutex::new(Collector::new(options)),
             awaited_sequence: AtomicU64::new(0),
             compacts_rarely: AtomicBool::new(false),
+            is_disk_tight: AtomicBool::new(false),
             base_level: Mutex::default(),
             deleted: Mutex::default(),
         })
@@ -273,6 +276,9 @@ impl StateStore {
     /// the disk.
     pub fn has_space_to_flush(&self) -> bool {
         let needed = self.unflushed_bytes() + FLUSH_OVERHEAD_BYTES;
+        if let Some(simulator) = host::simulator().filter(|it| it.has_small_disk()) {
+            return simulator.disk_bytes().1 >= needed;
+        }
         let disk = rustix::fs::statvfs(self.db.path()).ok();
         disk.is_none_or(|disk| disk.f_bavail * disk.f_frsize >= needed)
     }

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use ranch_disk::DiskSpace;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::snapshot_query::Kind;
 use ranch_proto::schema::{
@@ -103,8 +104,14 @@ impl Pull<'_> {
             difference(block, own).map_or(Ok(()), |block| differing.push(&block))
         })?;
         let differing = self.narrow(differing)?;
-        // A replica whose disk is full must be able to learn of deletions.
-        let floor = self.link.reserve_bytes() / if all.bytes < own_bytes { 2 } else { 1 };
+        // However full its disk is, a replica must be able to learn of deletions. Those of whole
+        // replicas are in the meta group.
+        let (free_bytes, reserve) = (self.link.free_bytes(), self.link.reserve_bytes());
+        let floor = if all.bytes < own_bytes || inbox.group == GroupId::META {
+            (free_bytes - DiskSpace { free_bytes, scarce: true }.work_bytes()).min(reserve / 2)
+        } else {
+            reserve
+        };
         inbox.save_every((all.bytes / SAVES).clamp(UNSAVED_BYTES_MIN, UNSAVED_BYTES_MAX))?;
         self.fetch(differing, floor)?;
         inbox.save()?;

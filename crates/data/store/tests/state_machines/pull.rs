@@ -229,6 +229,16 @@ fn a_transfer_is_refused_only_if_its_stored_size_does_not_fit() {
     on_full_disk.install(&mut target);
 }
 
+/// R8.
+#[test]
+fn deletions_reach_a_replica_that_has_lost_most_of_its_reserve() {
+    let mut target = copy_of(&filled(0..10, FILE));
+    let smaller = filled(0..5, FILE);
+    let mut link = Link::to(smaller.store());
+    link.free_bytes = RESERVE / 8;
+    link.install(&mut target);
+}
+
 #[test]
 fn a_nearly_full_disk_needs_no_space_for_the_neighbours_of_changed_rows() {
     let mut source = filled(0..1_000, 100);

@@ -20,6 +20,8 @@ use crate::error::StateError;
 pub(crate) const BASE_LEVEL_BYTES: u64 = 48 << 20;
 /// Maximum size of the base level while flushed files are small.
 const SMALL_BASE_LEVEL_BYTES: u64 = 16 << 20;
+/// Maximum size of the base level on a tight disk.
+const TIGHT_BASE_LEVEL_BYTES: u64 = 8 << 20;
 /// Maximum size of the base level under sustained load.
 const LARGE_BASE_LEVEL_BYTES: u64 = 128 << 20;
 /// Rows written between two adjustments, which are a second apart, from which a database is busy.
@@ -53,6 +55,7 @@ pub(in crate::db) struct BaseLevel {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Size {
+    Tight,
     Small,
     #[default]
     Normal,
@@ -62,6 +65,7 @@ enum Size {
 impl Size {
     fn bytes(self) -> u64 {
         match self {
+            Self::Tight => TIGHT_BASE_LEVEL_BYTES,
             Self::Small => SMALL_BASE_LEVEL_BYTES,
             Self::Normal => BASE_LEVEL_BYTES,
             Self::Large => LARGE_BASE_LEVEL_BYTES,
@@ -71,15 +75,19 @@ impl Size {
     /// The compression of flushed files, and of all other levels.
     fn compression(self) -> &'static str {
         match self {
-            Self::Small | Self::Normal => "kLZ4Compression:kLZ4Compression",
+            Self::Tight | Self::Small | Self::Normal => "kLZ4Compression:kLZ4Compression",
             Self::Large => "kNoCompression:kLZ4Compression",
         }
     }
 }
 
 impl StateStore {
-    /// Resizes the base level. It has its normal size unless disk space `is_ample`.
-    pub(crate) fn adjust_base_level(&self, is_ample: bool) -> Result<(), StateError> {
+    /// Resizes the base level. It has its normal size unless disk space `is_ample` or `is_tight`.
+    pub(crate) fn adjust_base_level(
+        &self,
+        is_ample: bool,
+        is_tight: bool,
+    ) -> Result<(), StateError> {
         let Some((files, mib)) = self.flushed_files() else { return Ok(()) };
         let Some(mut level) = self.base_level.try_lock() else { return Ok(()) };
         let sequence = self.db().latest_sequence_number();
@@ -89,13 +97,14 @@ impl StateStore {
         let size = match (is_ample, level.has_small_flushes, level.busy_for) {
             (true, true, _) => Size::Small,
             (true, false, 1..) => Size::Large,
+            _ if is_tight => Size::Tight,
             _ => Size::Normal,
         };
         // Shrinking the write buffers can start a flush.
         if size != level.size && (level.size != Size::Large || self.can_flush()) {
             self.set_base_level(size.bytes())?;
             let buffer_bytes = match size {
-                Size::Small | Size::Normal => self.options.write_buffer_bytes,
+                Size::Tight | Size::Small | Size::Normal => self.options.write_buffer_bytes,
                 Size::Large => self.options.write_buffer_bytes_max(),
             };
             let set = self.db().set_options(&[

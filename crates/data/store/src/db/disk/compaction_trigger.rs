@@ -2,6 +2,9 @@
 //!
 //! Each compaction rewrites the whole base level, including the rows that have not changed. Fewer
 //! compactions save processor time, but replaced and deleted rows keep their space for longer.
+//!
+//! `RocksDB` begins a compaction whether or not its output fits. So on a tight disk, compactions
+//! begin earlier and are smaller.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -17,6 +20,10 @@ const FLUSHES: &str = "4";
 /// Large files begin a compaction earlier.
 const AMPLE_FLUSHES: &str = "12";
 const AMPLE_BYTES: u64 = 2 << 30;
+/// Number of flushes after which a compaction begins while [`USUAL_BYTES`] would not fit.
+const TIGHT_FLUSHES: &str = "2";
+/// Bytes that a usual compaction may write: four write buffers, and the base level.
+const USUAL_BYTES: u64 = 128 << 20;
 /// Number of uncompacted files from which bulk writes wait. `RocksDB` slows down all writes at 20.
 const UNCOMPACTED_FILES_MAX: u64 = 18;
 /// Full write buffers from which bulk writes wait. `RocksDB` stops all writes at the third.
@@ -30,13 +37,22 @@ impl StateStore {
     /// When the database rejects the options.
     pub fn adjust_compactions(&self, disk: DiskSpace) -> Result<(), StateError> {
         let is_ample = !disk.scarce && disk.free_bytes > AMPLE_BYTES;
-        if self.compacts_rarely.load(Relaxed) != is_ample {
-            let flushes = if is_ample { AMPLE_FLUSHES } else { FLUSHES };
+        let was_tight = self.is_disk_tight.load(Relaxed);
+        // A compaction's own output must not switch the settings back and forth.
+        let is_tight = disk.work_bytes() < USUAL_BYTES + u64::from(was_tight) * USUAL_BYTES / 2;
+        if (self.compacts_rarely.load(Relaxed), was_tight) != (is_ample, is_tight) {
+            let flushes = match (is_ample, is_tight) {
+                (true, _) => AMPLE_FLUSHES,
+                (false, false) => FLUSHES,
+                (false, true) => TIGHT_FLUSHES,
+            };
             let set = self.db().set_options(&[("level0_file_num_compaction_trigger", flushes)]);
-            set.map_err(StateError::engine("change its compactions"))?;
+            set.and(self.limit_compactions(is_tight))
+                .map_err(StateError::engine("change its compactions"))?;
+            self.is_disk_tight.store(is_tight, Relaxed);
             self.compacts_rarely.store(is_ample, Relaxed);
         }
-        self.adjust_base_level(is_ample)
+        self.adjust_base_level(is_ample, is_tight)
     }
 
     /// Whether flushes or compactions are so far behind that `RocksDB` would soon stall writes.
@@ -71,6 +87,20 @@ mod tests {
             store.flush().unwrap();
         }
         assert!(store.is_stall_near());
+    }
+
+    #[test]
+    fn a_tight_disk_compacts_after_two_flushes() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
+        store.adjust_compactions(DiskSpace { free_bytes: 100 << 20, scarce: false }).unwrap();
+        for _ in 0..2 {
+            store.db().put(b"first", b"text").unwrap();
+            store.db().put(b"last", b"text").unwrap();
+            store.flush().unwrap();
+        }
+        store.db().wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        assert_eq!(store.db().live_files().unwrap().len(), 1);
     }
 
     #[test]

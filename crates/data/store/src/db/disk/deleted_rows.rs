@@ -116,6 +116,15 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
+    /// Whether ranges were removed, or the deleted rows have `bytes_min`.
+    pub(super) fn is_worth(&self, bytes_min: u64) -> bool {
+        !self.removed.ranges.is_empty() || self.row_bytes() >= bytes_min
+    }
+
+    fn row_bytes(&self) -> u64 {
+        self.rows.0.values().map(|span| span.bytes).sum()
+    }
+
     /// Takes the `spans` that have waited long enough, if together they free `bytes_min`.
     fn take_due(
         &mut self,
@@ -231,8 +240,7 @@ impl StateStore {
             "Estimated bytes of deleted rows that wait for a compaction.",
         );
         let backlog = self.deleted.lock();
-        let bytes: u64 = backlog.rows.0.values().map(|span| span.bytes).sum();
-        family.push(&[], (bytes + backlog.removed.bytes) as f64);
+        family.push(&[], (backlog.row_bytes() + backlog.removed.bytes) as f64);
         family
     }
 }

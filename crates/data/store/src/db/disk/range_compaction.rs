@@ -4,6 +4,7 @@
 //! small steps, each of which frees its input before the next one begins.
 
 use std::collections::HashSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, Range};
 
@@ -14,7 +15,8 @@ use crate::keys::Bounds;
 /// Maximum input of an automatic compaction below level 0, in bytes. `RocksDB` also ends each table
 /// before it overlaps more than this in the next level.
 pub(in crate::db) const COMPACTION_BYTES: u64 = 48 << 20;
-/// The same while ranges are compacted, so that a narrow range rewrites few tables per level.
+/// The same on a tight disk, and while ranges are compacted, so that a narrow range rewrites few
+/// tables per level.
 const STEP_BYTES: u64 = 6 << 20;
 const LAST_LEVEL: i32 = 6;
 
@@ -36,14 +38,19 @@ impl StateStore {
         }
         // A compaction does not return its errors.
         let errors = self.background_errors();
-        let limit =
-            |bytes: u64| self.db().set_options(&[("max_compaction_bytes", &bytes.to_string())]);
-        let compacted = limit(STEP_BYTES).and_then(|()| {
+        let compacted = self.limit_compactions(true).and_then(|()| {
             self.compact(ranges.to_vec(), BottommostLevelCompaction::Skip)?;
             self.compact(self.unmerged(ranges)?, BottommostLevelCompaction::ForceOptimized)
         });
-        compacted.and(limit(COMPACTION_BYTES)).map_err(StateError::engine("compact"))?;
+        let restored = self.limit_compactions(self.is_disk_tight.load(Relaxed));
+        compacted.and(restored).map_err(StateError::engine("compact"))?;
         Ok(self.background_errors() == errors && !self.writer.is_closing())
+    }
+
+    /// Sets the size of compactions below level 0.
+    pub(super) fn limit_compactions(&self, are_small: bool) -> Result<(), rocksdb::Error> {
+        let bytes = if are_small { STEP_BYTES } else { COMPACTION_BYTES };
+        self.db().set_options(&[("max_compaction_bytes", &bytes.to_string())])
     }
 
     /// Compacts all tables, even while snapshots are open.

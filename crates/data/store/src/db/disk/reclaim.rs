@@ -61,8 +61,8 @@ impl StateStore {
     /// The caller repeats this every second, and immediately after it has returned true. Each call
     /// is a *tick*. Blocks on the disk, possibly for a long time.
     pub fn reclaim(&self, disk: DiskSpace, is_full: bool) -> Result<bool, StateError> {
-        // File sizes differ between runs of a simulation, so only its erasures free files.
-        if host::simulator().is_some() || !self.can_flush() {
+        // File sizes differ between runs of a simulation, so it reclaims only on small disks.
+        if !host::files_take_space() || !self.can_flush() {
             return Ok(false);
         }
         let Some(mut collector) = self.collector.try_lock() else { return Ok(false) };
@@ -75,6 +75,12 @@ impl StateStore {
         self.awaited_sequence
             .store(if is_full && !ranges.is_empty() { *sequence } else { 0 }, Relaxed);
         Ok(has_more)
+    }
+
+    /// Whether deleted rows wait for a compaction that a full disk would begin.
+    pub fn has_space_to_reclaim(&self) -> bool {
+        let bytes_min = Urgency::Full.gain_min(self.options.blob_file_bytes / 4);
+        self.deleted.lock().is_worth(bytes_min) || self.awaited_sequence.load(Relaxed) > 0
     }
 
     /// For a long reader that begins now: returns a check whether it keeps a full disk from being
@@ -183,7 +189,7 @@ impl Collector {
     ) -> &'a [BlobFile] {
         let tables = store.property("rocksdb.live-sst-files-size");
         let round_bytes = (self.gain_bytes * 8).max(store.property(BLOB_BYTES) / 64).max(tables);
-        policy::fitting(files, round_bytes, disk.free_bytes)
+        policy::fitting(files, round_bytes, disk.work_bytes())
     }
 
     /// Returns the key ranges of the files, and notes the dense files.

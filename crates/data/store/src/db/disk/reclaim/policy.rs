@@ -106,16 +106,16 @@ pub(super) fn gain(
     files.iter().map(|file| file.garbage_bytes).sum::<u64>() + small * idle_bytes / SMALL_FILES
 }
 
-/// The first files whose live values fit into a round, and into a quarter of the free space. A
-/// single file may take half of that space, and larger ones at the front are skipped.
-pub(super) fn fitting(files: &[BlobFile], round_bytes: u64, free_bytes: u64) -> &[BlobFile] {
-    let Some(first) = files.iter().position(|file| file.live_bytes() <= free_bytes / 2) else {
+/// The first files whose live values fit into a round, and into half of `work_bytes`. A
+/// single file may take all of them, and larger ones at the front are skipped.
+pub(super) fn fitting(files: &[BlobFile], round_bytes: u64, work_bytes: u64) -> &[BlobFile] {
+    let Some(first) = files.iter().position(|file| file.live_bytes() <= work_bytes) else {
         return &[];
     };
     let mut bytes = 0;
     let fitting = files[first..].iter().take_while(|file| {
         bytes += file.live_bytes();
-        bytes <= round_bytes.min(free_bytes / 4)
+        bytes <= round_bytes.min(work_bytes / 2)
     });
     &files[first..first + fitting.count().max(1)]
 }
@@ -155,10 +155,10 @@ mod tests {
     #[test]
     fn a_round_fits_the_disk() {
         let files = files(&[(100, 50), (20, 10), (20, 10), (20, 10)]);
-        let round = |round_bytes, free_bytes| numbers(fitting(&files, round_bytes, free_bytes));
+        let round = |round_bytes, work_bytes| numbers(fitting(&files, round_bytes, work_bytes));
         assert_eq!(round(70, 1_000), [0, 1, 2]);
-        assert_eq!(round(70, 100), [0]);
-        assert_eq!(round(70, 80), [1, 2]);
-        assert!(round(70, 19).is_empty());
+        assert_eq!(round(70, 50), [0]);
+        assert_eq!(round(70, 40), [1, 2]);
+        assert!(round(70, 9).is_empty());
     }
 }
