@@ -247,6 +247,26 @@ impl Pattern {
         }
     }
 
+    /// Whether `other` lies inside this pattern, as paths or as coordinates. It recognizes more
+    /// cases than [`Pattern::includes`], whose results replicas must keep.
+    pub(crate) fn encloses(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Form::All, _) => true,
+            (
+                Form::Readings { text, words, arms },
+                Form::Readings { words: other_words, arms: other_arms, .. },
+            ) => {
+                // `07/` and `7/` are different folders, although their arms are equal.
+                let are_folders = text.ends_with('/') && other_words.is_some();
+                let words = words.as_ref().zip(other_words.as_ref());
+                let arms = arms.as_ref().zip(other_arms.as_ref()).filter(|_| !are_folders);
+                words.is_some_and(|(own, other)| own.enclose(other))
+                    || arms.is_some_and(|(own, other)| own.enclose(other))
+            }
+            _ => self == other,
+        }
+    }
+
     /// `folder` is a normalized path.
     pub(crate) fn overlap_with_folder(&self, folder: &str) -> FolderOverlap {
         let (words, arms) = match &self.0 {

@@ -4,12 +4,16 @@
 //! exception. It never selects a scroll merely because an earlier version stored a matching path at
 //! its coordinate.
 
+mod exceptions;
+
 use std::sync::Arc;
 
 use crate::coordinate::{Coordinate, original_name};
 use crate::pattern::{FolderOverlap, KeyRange, Pattern, PatternError};
 use crate::schema::scope_rule::Access;
-use crate::schema::{Change, FolderMove, KeyRecord, RangeOp, Role, ScopeRule};
+use crate::schema::{Change, FolderMove, KeyRecord, RangeOp, Role, ScopeRule, WriteExceptions};
+
+pub use exceptions::drop_overruled;
 
 /// Maximum rules of a scope. They are parsed for every request.
 pub const RULES_MAX: usize = 64;
@@ -19,6 +23,14 @@ pub const RULES_MAX: usize = 64;
 pub struct Scope {
     /// `None` for all scrolls.
     rules: Option<Arc<[Rule]>>,
+    /// The rules of each [`WriteExceptions`].
+    exceptions: Option<Arc<[Vec<Exception>]>>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Exception {
+    rule: Rule,
+    is_writable: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -41,6 +53,10 @@ impl Rule {
     fn new(rule: &ScopeRule) -> Result<Self, PatternError> {
         let (pattern, old) = rule.patterns()?;
         Ok(Self { phext: rule.phext.clone(), pattern, old })
+    }
+
+    fn is_for(&self, phext: &str) -> bool {
+        self.phext.is_empty() || self.phext == phext
     }
 
     fn selects(&self, at: &Coordinate) -> bool {
@@ -86,17 +102,41 @@ impl RangeOp {
         if self.read_scope.is_empty() {
             return Ok((Scope::ALL, Scope::ALL));
         }
-        Ok((Scope::new(&self.read_scope)?, Scope::new(&self.write_scope)?))
+        let writable = Scope::new(&self.write_scope)?.except(&self.write_exceptions)?;
+        Ok((Scope::new(&self.read_scope)?, writable))
     }
 }
 
 impl Scope {
-    pub const ALL: Self = Self { rules: None };
+    pub const ALL: Self = Self { rules: None, exceptions: None };
 
     /// The scrolls that any of the rules selects; none without rules.
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a ScopeRule>) -> Result<Self, PatternError> {
         let rules = rules.into_iter().map(Rule::new);
-        Ok(Self { rules: Some(rules.collect::<Result<_, PatternError>>()?) })
+        Ok(Self { rules: Some(rules.collect::<Result<_, PatternError>>()?), exceptions: None })
+    }
+
+    /// The scrolls of a scope with rules that none of the exceptions protects.
+    pub fn except(self, exceptions: &[WriteExceptions]) -> Result<Self, PatternError> {
+        if exceptions.is_empty() {
+            return Ok(self);
+        }
+        let parse = |given: &ScopeRule| {
+            Rule::new(given).map(|rule| Exception { rule, is_writable: given.allows_writes() })
+        };
+        let lists = exceptions.iter().map(|it| it.rules.iter().map(parse).collect());
+        let lists = lists.collect::<Result<Arc<[Vec<Exception>]>, PatternError>>()?;
+        Ok(Self { exceptions: Some(lists), ..self })
+    }
+
+    /// Whether an exception may protect a scroll that this rule selects.
+    pub fn has_exception_in(&self, rule: &ScopeRule) -> bool {
+        let Ok(outer) = Rule::new(rule) else { return true };
+        self.exceptions().flatten().any(|it| {
+            !it.is_writable
+                && (outer.phext.is_empty() || it.rule.is_for(&outer.phext))
+                && it.rule.pattern.may_overlap(&outer.pattern)
+        })
     }
 
     /// The scope of a request to a shard. No rules mean that the key is not limited to a scope.
@@ -114,7 +154,12 @@ impl Scope {
             return true;
         }
         let Ok(coordinate) = Coordinate::from_key(coordinate) else { return false };
-        self.rules(phext).any(|rule| rule.selects(&coordinate))
+        let is_open = |list: &Vec<Exception>| {
+            let first =
+                list.iter().find(|it| it.rule.is_for(phext) && it.rule.selects(&coordinate));
+            first.is_none_or(|it| it.is_writable)
+        };
+        self.rules(phext).any(|rule| rule.selects(&coordinate)) && self.exceptions().all(is_open)
     }
 
     /// As [`Scope::contains`], but a conflict copy also counts if its original is in the scope.
@@ -130,7 +175,8 @@ impl Scope {
             // The earlier meaning parses the path again, and matches it three times.
             Some(old) => rule.pattern.work(path_bytes) + 4 * old.work(path_bytes),
         };
-        self.all_rules().iter().map(of_rule).sum()
+        let exceptions = self.exceptions().flatten().map(|it| &it.rule);
+        self.all_rules().iter().chain(exceptions).map(of_rule).sum()
     }
 
     /// An estimate of the memory of the parsed rules, in bytes.
@@ -160,16 +206,22 @@ impl Scope {
 
     /// Whether all scrolls of a phext are in the scope.
     pub fn contains_phext(&self, phext: &str) -> bool {
-        self.is_all() || self.rules(phext).any(|rule| rule.pattern == Pattern::ALL)
+        self.is_all()
+            || (self.rules(phext).any(|rule| rule.pattern == Pattern::ALL)
+                && !self.exceptions().flatten().any(|it| it.rule.is_for(phext)))
     }
 
     /// Whether everything in both folders of a move is in the scope.
     pub fn contains_folders(&self, phext: &str, moved: &FolderMove) -> bool {
         let contains = |folder: &str| {
-            self.rules(phext).any(|rule| {
-                rule.old.is_none()
-                    && rule.pattern.overlap_with_folder(folder) == FolderOverlap::Whole
-            })
+            let overlap = |rule: &Rule| rule.pattern.overlap_with_folder(folder);
+            let covers = |rule: &Rule| rule.old.is_none() && overlap(rule) == FolderOverlap::Whole;
+            let is_open = |list: &Vec<Exception>| {
+                let rules = list.iter().filter(|it| it.rule.is_for(phext));
+                let mut inner = rules.take_while(|it| !(it.is_writable && covers(&it.rule)));
+                inner.all(|it| it.is_writable || overlap(&it.rule) == FolderOverlap::Nothing)
+            };
+            self.rules(phext).any(covers) && self.exceptions().all(is_open)
         };
         self.contains_phext(phext) || (contains(&moved.from) && contains(&moved.to))
     }
@@ -216,8 +268,11 @@ impl Scope {
     }
 
     fn rules(&self, phext: &str) -> impl Iterator<Item = &Rule> {
-        let rules = self.all_rules().iter();
-        rules.filter(move |rule| rule.phext.is_empty() || rule.phext == phext)
+        self.all_rules().iter().filter(move |rule| rule.is_for(phext))
+    }
+
+    fn exceptions(&self) -> impl Iterator<Item = &Vec<Exception>> {
+        self.exceptions.as_deref().unwrap_or_default().iter()
     }
 }
 

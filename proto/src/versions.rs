@@ -46,6 +46,10 @@ pub const FIXES: &[(u32, &str)] =
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// A purge records its tenant's keys, and a restore records all ended keys of its backups.
+    EndedKeys,
+    /// An operation on many scrolls knows the read-only rules inside its key's writable ones.
+    WriteExceptions,
     /// A deletion can keep no copy of short texts, and an operation can end for lack of disk space.
     DiskRefusals,
 
@@ -165,7 +169,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::DiskRefusals => 11,
+            Self::WriteExceptions | Self::EndedKeys | Self::DiskRefusals => 11,
             Self::ErasureRights
             | Self::EndedAccess
             | Self::RepositoryIds

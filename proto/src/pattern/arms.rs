@@ -54,6 +54,14 @@ impl Arms {
         self.0.iter().zip(&other.0).all(|(one, other)| may_be_equal(one, other))
     }
 
+    /// Whether all coordinates that begin with `other` begin with these arms.
+    pub(crate) fn enclose(&self, other: &Self) -> bool {
+        self.0.iter().enumerate().all(|(index, parts)| match other.0.get(index) {
+            Some(arm) => is_prefix(parts, arm, |part, other| *part == Part::Any || part == other),
+            None => parts.iter().all(|part| *part == Part::Any),
+        })
+    }
+
     /// The key prefixes of all matches.
     pub(crate) fn key_prefixes(&self) -> Vec<Vec<u8>> {
         // An arm of a named coordinate may continue after the given components, so only the first

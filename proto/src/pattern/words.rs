@@ -56,6 +56,22 @@ impl Words {
         self.automaton.begins(path)
     }
 
+    /// Whether all paths that begin with `other` begin with these words. It tests sample paths in
+    /// which a NUL replaces each wildcard, because only a wildcard matches a NUL.
+    pub(crate) fn enclose(&self, other: &[Word]) -> bool {
+        let begin_sample = |folders: usize| {
+            let words = other.iter().flat_map(|word| match word {
+                Word::Literal(word) => vec![String::from(&**word)],
+                Word::Glob(word) => vec![word.replace('*', "\0")],
+                Word::Any => vec!["\0".to_owned()],
+                Word::Folders => vec!["\0".to_owned(); folders],
+            });
+            self.begin(&words.collect::<Vec<_>>().join("/"))
+        };
+        begin_sample(0)
+            && (!other.contains(&Word::Folders) || (begin_sample(1) && begin_sample(self.len())))
+    }
+
     /// The work to match one byte of a path.
     pub(crate) fn work_per_byte(&self) -> u64 {
         BYTE_WORK + STEP_WORK * self.automaton.steps_per_byte() as u64

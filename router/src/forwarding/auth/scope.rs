@@ -5,7 +5,7 @@ use ranch_proto::Pattern;
 use ranch_proto::pattern::as_given;
 use ranch_proto::phext::PhextName;
 use ranch_proto::schema::{self, scope_rule::Access};
-use ranch_proto::scope::RULES_MAX;
+use ranch_proto::scope::{RULES_MAX, drop_overruled};
 use serde::Deserialize as _;
 
 use crate::forwarding::ApiError;
@@ -27,7 +27,11 @@ pub fn parse(rules: &[ScopeRule], role: KeyRole) -> Result<Vec<schema::ScopeRule
         parse_rule(rule, role)
             .map_err(|fault| ApiError::BadScope { reason: format!("scope[{index}]{fault}") })
     });
-    rules.collect()
+    let mut rules = rules.collect::<Result<Vec<_>, _>>()?;
+    if role == KeyRole::Rw {
+        drop_overruled(&mut rules);
+    }
+    Ok(rules)
 }
 
 /// The error for a body whose scope is not a list of rules.

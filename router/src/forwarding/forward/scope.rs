@@ -3,6 +3,8 @@
 //! - A request that names scrolls is refused unless all of them are in the scope.
 //! - A request that selects scrolls carries the scope, and the shard treats all other scrolls as
 //!   absent. Its reply is checked again.
+//! - Before `Feature::WriteExceptions`, a shard cannot leave out the scrolls that a read-only rule
+//!   protects. An operation on many scrolls then gets no writable rule that has such scrolls.
 //! - A request about an upload needs an id, which a key gets only for a scroll that it may write.
 //! - A key sees and cancels only the operations that it has begun.
 //! - Any other request is refused, including kinds of requests that are added later.
@@ -15,10 +17,11 @@ use ranch_proto::api_key::KeyHash;
 use ranch_proto::command::OpList;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
-    Change, KeyAncestors, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule, op,
-    range_op, read_reply, read_request,
+    Change, KeyAncestors, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule,
+    WriteExceptions, op, range_op, read_reply, read_request,
 };
 use ranch_proto::scope::Scope;
+use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind, Coordinate, Directory, Pattern, Shards};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -98,7 +101,9 @@ impl TenantLocation {
 pub struct Permissions {
     key_id: String,
     rules: Vec<ScopeRule>,
+    /// What a shard gets instead of `write`.
     write_rules: Vec<ScopeRule>,
+    write_exceptions: Vec<WriteExceptions>,
     read: Scope,
     write: Scope,
 }
@@ -110,10 +115,17 @@ impl<S: Shards> Forward<S> {
         location: TenantLocation,
     ) -> Result<Option<Permissions>, ForwardError> {
         let Some(hash) = location.scoped_key() else { return Ok(None) };
-        let mut key = self.shards.directory().read().key_by_hash(&hash).cloned();
-        key.iter_mut().flat_map(|key| &mut key.scope).for_each(ScopeRule::upgrade);
-        let key = key.map(|key| KeyRecord { key_id: location.author_id(&key.key_id), ..key });
-        key.and_then(Permissions::of).map(Some).ok_or(ForwardError::OutOfScope)
+        let directory = self.shards.directory().read();
+        let key = directory.key_by_hash(&hash).ok_or(ForwardError::OutOfScope)?;
+        let ancestors = directory.ancestors(key).filter(|it| it.has_mixed_rules());
+        let mut ancestors: Vec<_> = ancestors.cloned().collect();
+        let mut key = KeyRecord { key_id: location.author_id(&key.key_id), ..key.clone() };
+        let sends_exceptions = directory.allows(Feature::WriteExceptions);
+        drop(directory);
+        let lineage = once(&mut key).chain(&mut ancestors);
+        lineage.flat_map(|it| &mut it.scope).for_each(ScopeRule::upgrade);
+        let permissions = Permissions::of(key, &ancestors, sends_exceptions);
+        permissions.map(Some).ok_or(ForwardError::OutOfScope)
     }
 
     /// Checks a command against the scope of its key, and records the key's id in the command.
@@ -181,11 +193,20 @@ impl<S: Shards> Forward<S> {
 
 impl Permissions {
     /// `None` if the scope is empty or malformed.
-    fn of(key: KeyRecord) -> Option<Self> {
-        let write_rules: Vec<_> = key.write_rules().cloned().collect();
-        let (read, write) = (Scope::new(&key.scope).ok()?, Scope::new(&write_rules).ok()?);
+    fn of(key: KeyRecord, ancestors: &[KeyRecord], sends_exceptions: bool) -> Option<Self> {
+        let mut write_rules: Vec<_> = key.write_rules().cloned().collect();
+        let mut write_exceptions: Vec<_> =
+            once(&key).chain(ancestors).filter_map(KeyRecord::write_exceptions).collect();
+        write_exceptions.dedup();
+        let read = Scope::new(&key.scope).ok()?;
+        let write = Scope::new(&write_rules).ok()?.except(&write_exceptions).ok()?;
+        if !sends_exceptions && !write_exceptions.is_empty() {
+            write_rules.retain(|rule| !write.has_exception_in(rule));
+            write_exceptions.clear();
+        }
         let KeyRecord { key_id, scope: rules, .. } = key;
-        (!rules.is_empty()).then_some(Self { key_id, rules, write_rules, read, write })
+        let has_rules = !rules.is_empty();
+        has_rules.then_some(Self { key_id, rules, write_rules, write_exceptions, read, write })
     }
 
     pub fn rules(&self) -> &[ScopeRule] {
@@ -217,6 +238,7 @@ impl Permissions {
             CommandKind::Range(range) if self.may_begin(range) => {
                 range.read_scope.clone_from(&self.rules);
                 range.write_scope.clone_from(&self.write_rules);
+                range.write_exceptions.clone_from(&self.write_exceptions);
             }
             CommandKind::Cancel(cancel) => cancel.only_own = true,
             _ => return Err(ForwardError::OutOfScope),

@@ -13,11 +13,60 @@ const KEYS_MAX: usize = 100;
 const SHORT_PATTERN_BYTES: usize = 20;
 
 #[derive(Clone, Debug)]
+struct ScopeRule {
+    phext: Option<Phext>,
+    text: String,
+    pattern: Pattern,
+    may_write: bool,
+}
+
+impl ScopeRule {
+    fn is_for(&self, phext: Phext) -> bool {
+        self.phext.is_none_or(|own| own == phext)
+    }
+
+    fn selects(&self, place: &Place) -> bool {
+        self.is_for(place.phext) && self.pattern.selects(&place.address)
+    }
+
+    /// Exact for [plain](is_plain) patterns.
+    fn is_inside(&self, outer: &Self) -> bool {
+        let folder = format!("{}/", outer.text.trim_end_matches('/'));
+        (outer.phext.is_none() || outer.phext == self.phext)
+            && (outer.text == "*" || outer.text == self.text || self.text.starts_with(&folder))
+    }
+
+    /// Whether this is a read-only rule inside a writable one.
+    fn protects(&self, rules: &[Self]) -> bool {
+        !self.may_write && rules.iter().any(|outer| outer.may_write && self.is_inside(outer))
+    }
+
+    /// Whether this is a writable rule inside a larger one.
+    fn reopens(&self, outer: &Self) -> bool {
+        self.may_write && self.is_inside(outer) && !outer.is_inside(self)
+    }
+
+    /// Whether it is certain if this rule lies inside the other one.
+    fn is_comparable(&self, other: &Self) -> bool {
+        let first = |rule: &Self| {
+            let word = rule.text.split('/').next().filter(|it| *it != "*" && is_plain(it));
+            word.filter(|it| !it.is_empty()).map(str::to_owned)
+        };
+        (is_plain(&self.text) && is_plain(&other.text))
+            || first(self).zip(first(other)).is_some_and(|(own, other)| own != other)
+    }
+}
+
+fn is_plain(text: &str) -> bool {
+    let is_path = text.chars().all(|it| it.is_ascii_lowercase() || it == '/');
+    text == "*" || (is_path && !text.starts_with('/') && !text.contains("//"))
+}
+
+#[derive(Clone, Debug)]
 pub struct Key {
     may_write: bool,
-    /// The scopes of the key and its ancestors, all of which must allow an access. Each rule has
-    /// its phext, its pattern, and whether it allows writes.
-    scopes: Vec<Vec<(Option<Phext>, Pattern, bool)>>,
+    /// The scopes of the key and its ancestors, all of which must allow an access.
+    scopes: Vec<Vec<ScopeRule>>,
     /// The patterns of these scopes, as they were given.
     patterns: Vec<String>,
     ancestors: Vec<usize>,
@@ -45,13 +94,22 @@ impl Key {
 
     fn new(grant: &Grant) -> Result<Self, Stop> {
         let rule = |rule: &Rule| {
-            let pattern = Pattern::parse(rule.pattern.as_deref().unwrap_or("*"))?;
-            Ok((rule.phext, pattern, rule.may_write.unwrap_or(grant.may_write)))
+            let text = rule.pattern.as_deref().unwrap_or("*").to_owned();
+            let (pattern, may_write) =
+                (Pattern::parse(&text)?, rule.may_write.unwrap_or(grant.may_write));
+            Ok(ScopeRule { phext: rule.phext, text, pattern, may_write })
         };
         let scope: Option<Result<Vec<_>, Stop>> =
             grant.scope.as_ref().map(|rules| rules.iter().map(rule).collect());
         let scope = scope.transpose()?;
-        let has_write_rule = scope.as_ref().is_none_or(|rules| rules.iter().any(|rule| rule.2));
+        let rules = scope.as_deref().unwrap_or_default();
+        let (writable, read_only): (Vec<_>, Vec<_>) = rules.iter().partition(|it| it.may_write);
+        if !read_only.iter().all(|one| writable.iter().all(|other| one.is_comparable(other))) {
+            return Err(Stop::Unspecified("a read-only rule may lie inside a writable one"));
+        }
+        let is_repeated =
+            |rule: &ScopeRule| read_only.iter().any(|it| it.is_inside(rule) && rule.is_inside(it));
+        let has_write_rule = scope.is_none() || !writable.iter().copied().all(is_repeated);
         Ok(Self {
             may_write: grant.may_write && has_write_rule,
             manages_keys: grant.may_write && scope.is_none(),
@@ -76,17 +134,25 @@ impl Key {
     /// Whether the key may read or write everything in some folders. No pattern names a NUL.
     pub(super) fn covers(&self, phext: Phext, folders: &[String], is_write: bool) -> bool {
         let any_path = |folder| Place { phext, address: Address::Path(format!("{folder}\0")) };
-        folders.iter().all(|folder| self.allows(&any_path(folder), is_write))
+        let has_protected_part = |folder: &str| {
+            self.scopes.iter().any(|rules| {
+                let mut inner = rules.iter().filter(|it| it.text.starts_with(folder));
+                inner.any(|it| it.is_for(phext) && it.protects(rules))
+            })
+        };
+        folders.iter().all(|folder| {
+            self.allows(&any_path(folder), is_write) && !(is_write && has_protected_part(folder))
+        })
     }
 
-    /// A key may do what any of its rules allows.
+    /// A key may do what any of its rules allows. But a read-only rule inside a writable one
+    /// protects its scrolls, apart from those of a writable rule further inside.
     fn allows(&self, place: &Place, is_write: bool) -> bool {
         self.scopes.iter().all(|rules| {
-            rules.iter().any(|(phext, pattern, may_write)| {
-                phext.is_none_or(|phext| phext == place.phext)
-                    && pattern.selects(&place.address)
-                    && (*may_write || !is_write)
-            })
+            let selecting = || rules.iter().filter(|it| it.selects(place));
+            let is_protected = selecting()
+                .any(|rule| rule.protects(rules) && !selecting().any(|it| it.reopens(rule)));
+            selecting().any(|it| !is_write || (it.may_write && !is_protected))
         })
     }
 }
@@ -210,12 +276,12 @@ impl Call<'_> {
         self.add_key(number, grant)?;
         let key = Key::new(grant)?;
         let patterns = || key.patterns.iter().chain(&parent.patterns);
-        let is_plain = |text: &String| {
-            let is_path = text.chars().all(|it| it.is_ascii_lowercase() || it == '/');
-            text == "*" || (is_path && !text.starts_with('/'))
-        };
         let is_intersected = key.is_scoped() && parent.is_scoped();
-        if is_intersected && !patterns().all(is_plain) {
+        // Limited to one phext, a read-only rule may come to lie inside a writable one.
+        let rules = || key.scopes.iter().chain(&parent.scopes).flatten();
+        let is_narrowed = rules().any(|it| it.phext.is_some())
+            && rules().any(|it| it.phext.is_none() && !it.may_write);
+        if is_intersected && (is_narrowed || !patterns().all(|text| is_plain(text))) {
             return Err(Stop::Unspecified("the scopes may overlap partly"));
         }
         self.refuse_if(key.may_write && !parent.may_write, 403);

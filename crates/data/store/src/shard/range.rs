@@ -222,6 +222,7 @@ impl RangeHandler<'_> {
         let (key, content) = self.operations.delete(&command.tenant, &progress, batch)?;
         if let Some(op) = progress.operation.as_mut().and_then(|it| it.op.as_mut()) {
             (op.read_scope, op.write_scope) = (Vec::new(), Vec::new());
+            op.write_exceptions = Vec::new();
         }
         if progress.state() != State::Unspecified {
             let mut row = KeyRow::new(content, Outcome::of(&[]), time.age_ms);
