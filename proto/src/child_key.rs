@@ -90,7 +90,8 @@ impl KeyRecord {
         self.manages_keys.unwrap_or(self.role() == Role::ReadWrite && self.parent_hash().is_none())
     }
 
-    /// Whether the key may erase history, if it may write. By default, only an operator's key may.
+    /// Whether the key may erase history, if it may write. Unless its record decides, only an
+    /// operator's key may. Routers record a refusal in a new key with a scope.
     pub fn may_erase(&self) -> bool {
         self.erases_history.unwrap_or(self.parent_hash().is_none())
     }

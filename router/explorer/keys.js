@@ -11,6 +11,8 @@ import {keyRequests} from './session.js';
 
 /** @type {Record<string, string>} */
 const ROLES = {rw: 'Read and write', ro: 'Read only', metrics: 'Metrics only'};
+/** The rights that a key may have besides its role, by their names in the API. */
+const RIGHTS = {manages_keys: 'create keys', erases_history: 'erase history'};
 /** The longest life of a key that the form accepts, in days. */
 const DAYS_MAX = 36_500;
 
@@ -25,6 +27,10 @@ export function showKey(key, text, reach = []) {
 	const fields = [{name: 'key', label: 'Key', value: key, hint, isReadOnly: true}, copy, ...reach];
 	ask({title: 'The new key', text, fields});
 }
+
+/** One sentence for each right. @param {any} key */
+const rightsOf = key =>
+	Object.entries(RIGHTS).map(([name, right]) => `${key[name] ? 'May' : 'May not'} ${right}.`);
 
 /** @param {string} id */
 const forget = id => keyRequests(keyRequests().filter(other => other.id !== id));
@@ -86,10 +92,12 @@ export function createKey(client, tenant = '', created) {
 	const scope = new ScopeFields(client, tenant);
 	const {metrics: _, ...childRoles} = ROLES;
 	const hint = 'Who uses the key. The history of notes shows it.';
-	const rights = [
-		{name: 'manages_keys', label: 'May create keys', type: 'checkbox'},
-		{name: 'erases_history', label: 'May erase history', type: 'checkbox'}
-	];
+	const choices = {'': 'Only if it may write the whole tenant', on: 'Yes', off: 'No'};
+	const rights = Object.entries(RIGHTS).map(([name, right]) => ({
+		name,
+		label: `May ${right}`,
+		...(tenant ? {options: choices} : {type: 'checkbox'})
+	}));
 	const fields = [
 		{name: 'label', label: 'Label', hint, required: !tenant},
 		{name: 'role', label: 'Role', options: tenant ? ROLES : childRoles},
@@ -99,7 +107,7 @@ export function createKey(client, tenant = '', created) {
 			type: 'number',
 			hint: `Leave it empty for a key that ${tenant ? 'does not expire' : 'lasts as long as yours'}.`
 		},
-		...(tenant ? [] : rights),
+		...rights,
 		...scope.elements
 	];
 	/** @type {Question['run']} */
@@ -109,8 +117,8 @@ export function createKey(client, tenant = '', created) {
 			role,
 			expires_at: expiry(days),
 			scope: scope.value,
-			manages_keys: manages_keys ? true : undefined,
-			erases_history: erases_history ? true : undefined
+			manages_keys: manages_keys ? manages_keys === 'on' : undefined,
+			erases_history: erases_history ? erases_history === 'on' : undefined
 		};
 		const path = tenant ? `admin/tenants/${encodeURIComponent(tenant)}/keys` : 'keys';
 		const key = await requestKey(client.within(job), path, json);
@@ -121,7 +129,8 @@ export function createKey(client, tenant = '', created) {
 		const access = `${ROLES[role]}${rules.length || role === 'metrics' ? '' : ', whole tenant'}`;
 		const reach = (/** @type {ScopeRule} */ rule) =>
 			h('p', {}, h('bdi', {class: 'wrap'}, describeScope([rule])), scope.line(rule));
-		return () => showKey(key.api_key, `${name} of ${key.tenant_id}. ${access}.`, rules.map(reach));
+		const text = [`${name} of ${key.tenant_id}. ${access}.`, ...rightsOf(key)].join(' ');
+		return () => showKey(key.api_key, text, rules.map(reach));
 	};
 	const title = tenant ? `Create a key for ${tenant}` : 'Create a key';
 	ask({title, fields, action: 'Create key', run});
@@ -139,7 +148,12 @@ export function keyTable(keys, revoke) {
 		return [
 			h('code', {}, id),
 			label && h('bdi', {class: 'wrap'}, label),
-			ROLES[key.role] ?? key.role,
+			h(
+				'div',
+				{},
+				ROLES[key.role] ?? key.role,
+				...rightsOf(key).map(right => h('div', {class: 'hint'}, right))
+			),
 			h('span', {class: 'wrap'}, key.role === 'metrics' ? 'no notes' : describeScope(key.scope)),
 			key.parent && h('code', {}, key.parent),
 			time(key.created),

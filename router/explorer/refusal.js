@@ -169,8 +169,10 @@ const WORDS = {
 	'parameter at': NO_TIME,
 	'parameter expires_at': 'The key must expire in the future.',
 	'parameter erases_history': 'A key that can only read cannot erase history.',
-	'parameter tenant_id':
-		'An id has up to 63 lowercase letters, digits, - and _, and begins with a letter or digit.',
+	'parameter tenant_id': ({detail}) =>
+		/than add/.test(detail)
+			? 'The id “add” is reserved. Choose another.'
+			: 'An id has up to 63 lowercase letters, digits, - and _, and begins with a letter or digit.',
 	cancelled: 'The rest was cancelled.'
 };
 

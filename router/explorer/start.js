@@ -21,6 +21,12 @@ export function colored(address) {
 	return h('code', {}, ...arms.flatMap((arm, i) => (i ? ['/', arm] : [arm])));
 }
 
+/**
+ * The quotes keep a label from passing for the page's own words. Only admin keys have `operator`.
+ * @param {string} label
+ */
+const named = label => (label === 'operator' ? 'the operator' : `“${label}”`);
+
 export class StartView {
 	#app;
 	/** @type {Phext[]} */
@@ -187,7 +193,7 @@ export class StartView {
 		const keys = authors?.results ?? [];
 		this.#keyIds = keys.map(key => key.key_id).reverse();
 		for (const {key_id: id, key_label: label} of keys) {
-			this.#authors.set(`${scope} ${id}`, label ?? (id === own?.key_id ? 'you' : id));
+			this.#authors.set(`${scope} ${id}`, label ? named(label) : id === own?.key_id ? 'you' : id);
 		}
 	}
 
@@ -205,7 +211,7 @@ export class StartView {
 			const forget = () => this.#authors.get(key) === id && this.#authors.delete(key);
 			client.json(`history/${encode(change.coordinate)}`, {params}).then(({results: [version]}) => {
 				if (version?.key_id !== id) return forget();
-				if (version.key_label) this.#authors.set(key, version.key_label);
+				if (version.key_label) this.#authors.set(key, named(version.key_label));
 				return this.#drawChanges();
 			}, forget);
 		}

@@ -35,6 +35,7 @@ async fn a_tenant_from_creation_to_purge() {
     assert_eq!(keys.len(), 2);
     let table = out("tenant key list will").await;
     assert!(table.contains("KEY ID") && table.contains("backup") && !table.contains(&reader));
+    assert!(table.contains("MANAGES KEYS") && table.contains("ERASES HISTORY"), "{table}");
     stdout(&cli(&ranch, &key, ["write", "notes/todo", "hay"]).await);
     stdout(&cli(&ranch, &key, ["write", "1.1.1/1.1.1/1.1.2", "two"]).await);
     assert!(refusal(&cli(&ranch, &reader, ["write", "a/b", "x"]).await).contains("may only read"));

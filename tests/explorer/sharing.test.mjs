@@ -69,7 +69,7 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   }
   await ranch.write('undo', { 'shared.md': 'mine' });
   const page = await open('', undefined, PHONE);
-  const link = page.locator('.changes li', { hasText: 'by gardener' }).getByRole('link').first();
+  const link = page.locator('.changes li', { hasText: 'by “gardener”' }).getByRole('link').first();
   assert.ok(await link.evaluate((it) => it.scrollWidth <= it.clientWidth), 'the name is cut off');
   assert.deepEqual(await violations(page), []);
   await tap(page, 'Undo a key’s changes…');
@@ -79,7 +79,7 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   await page.getByText('You are signed in with this key.').waitFor();
   await page.getByText(/This deletes \d+ notes/).waitFor();
   await keys.selectOption({ label: `gardener (${id})` });
-  await page.getByText(`Changes by gardener (${id}) to undo: 1 note`).waitFor();
+  await page.getByText(`Changes by “gardener” (${id}) to undo: 1 note`).waitFor();
   assert.match(
     await page.locator('.preview').innerText(),
     /mending.md.*shared.md\s+changed since/s,

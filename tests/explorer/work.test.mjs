@@ -148,7 +148,7 @@ test('the undo of an agent begins with its changes, and names what stays', { ski
   await click(page, 'Cancel');
 
   await click(page, 'Undo this change to b.md');
-  await click(page, 'Undo all changes by agent…');
+  await click(page, 'Undo all changes by “agent”…');
   await page.getByText('to undo: 2 notes').waitFor();
   await click(page, 'Undo all of them');
   await told(page, 'Undid the changes in 2 notes.');

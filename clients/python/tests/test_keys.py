@@ -15,7 +15,8 @@ def test_a_key_is_limited_to_its_scope(ranch: Ranch, phext: str) -> None:
         ranch.write(path, "hay")
     scope = (Rule("agents/anna/", phext), Rule("shared/", phext, "ro"))
     with Ranch(key=os.environ["RANCH_ADMIN_KEY"]) as admin:
-        key = admin.add_key("demo", scope=scope, label="anna", erases_history=False)
+        key = admin.add_key("demo", scope=scope, label="anna")
+        assert (key.erases_history, key.manages_keys) == (False, False)
         assert key.secret not in repr(key)
         with Ranch(key=key.secret, phext=phext) as anna:
             anna.write("agents/anna/plan", "oats")

@@ -14,11 +14,11 @@ export interface Rule {
 export interface KeyOptions {
   /** `rw` by default. */
   role?: 'rw' | 'ro' | 'metrics';
-  /** The key may do what any of these rules allows. By default, it has the whole tenant. */
+  /** The key may only do what these rules allow. By default, it has the whole tenant. */
   scope?: Rule[];
   label?: string;
   expiresAt?: Date;
-  /** An `rw` key may erase by default. With `false`, its changes can always be undone. */
+  /** Without it, its changes can always be undone. The default is as for `managesKeys`. */
   erasesHistory?: boolean;
   /** Whether it may create child keys. By default, only an `rw` key without a scope may. */
   managesKeys?: boolean;
@@ -34,6 +34,8 @@ export interface Key extends KeyOptions {
   id: string;
   role: 'rw' | 'ro' | 'metrics';
   created: Date;
+  erasesHistory: boolean;
+  managesKeys: boolean;
   /** The id of the key that has created a child key. */
   parent?: string;
 }
@@ -84,8 +86,8 @@ export function keyOf(key: KeyJson): Key {
     id: key.key_id,
     role: key.role,
     created: new Date(key.created),
-    ...(key.erases_history && { erasesHistory: true }),
-    ...(key.manages_keys && { managesKeys: true }),
+    erasesHistory: key.erases_history ?? key.role === 'rw',
+    managesKeys: key.manages_keys ?? false,
     ...(key.parent && { parent: key.parent }),
     ...(scope && { scope }),
     ...(key.label && { label: key.label }),

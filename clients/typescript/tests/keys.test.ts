@@ -20,7 +20,8 @@ test('a key is limited to its scope', async () => {
     { pattern: 'agents/anna/', phext },
     { pattern: 'shared/', phext, role: 'ro' },
   ];
-  const key = await admin.addKey('demo', { scope, label: 'anna', erasesHistory: false });
+  const key = await admin.addKey('demo', { scope, label: 'anna' });
+  assert.deepEqual([key.erasesHistory, key.managesKeys], [false, false]);
   const anna = new Ranch({ key: key.secret, phext });
   await anna.write('agents/anna/plan', 'oats');
   const paths = (await all(anna.list())).map((entry) => entry.path);
@@ -57,7 +58,7 @@ test('child keys need no admin key', async () => {
   const { secret, ...reader } = await agent.addChildKey(`${phext}-reader`, { role: 'ro' });
   assert.deepEqual(
     [reader.parent, reader.managesKeys, child.managesKeys],
-    [child.id, undefined, true],
+    [child.id, false, true],
   );
   assert.deepEqual(await agent.childKeys(), [reader]);
   assert.equal((await new Ranch({ key: secret, phext }).snapshot()).entries.length, 1);

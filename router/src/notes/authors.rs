@@ -17,14 +17,38 @@ pub const BY: Parameter = query(
     "Only the changes of the key with this id or label, and of its descendants.",
 );
 
-/// The label of one of the tenant's keys, even a revoked one.
+/// The label under which the changes of all admin keys appear.
+const OPERATOR: &str = "operator";
+
+/// Whether a label is one of these names, apart from case, punctuation and an article.
+pub fn passes_for(label: &str, names: &[&str]) -> bool {
+    let letters = label.chars().filter(|it| it.is_alphanumeric());
+    let letters: String = letters.flat_map(char::to_lowercase).collect();
+    names.contains(&letters.strip_prefix("the").unwrap_or(&letters))
+}
+
+/// Whether Ranch itself names authors like this. No tenant's key gets such a label.
+pub fn is_reserved(label: &str) -> bool {
+    passes_for(label, &["you", OPERATOR])
+}
+
+/// A key that has got a reserved label from an earlier release appears with its id alone.
+fn shown_label(key: &KeyRecord) -> Option<String> {
+    (!key.label.is_empty() && !is_reserved(&key.label)).then(|| key.label.clone())
+}
+
+/// The label of one of the tenant's keys or of an admin key, even a revoked one.
 pub fn label(call: &Call<'_>, caller: &Caller, key_id: &str) -> Option<String> {
     if is_agent_id(key_id) {
         return Some(AGENT.to_owned());
     }
     let directory = call.app.directory().read();
-    let key = directory.all_keys_of(&caller.tenant).find(|key| key.key_id == key_id)?;
-    (!key.label.is_empty()).then(|| key.label.clone())
+    let own = directory.all_keys_of(&caller.tenant).find(|key| key.key_id == key_id);
+    if let Some(key) = own {
+        return shown_label(key);
+    }
+    let is_admin = directory.all_keys_of("").any(|key| key.key_id == key_id);
+    is_admin.then(|| OPERATOR.to_owned())
 }
 
 /// The keys that the caller may see. A key with a scope sees only itself and its descendants.
@@ -34,10 +58,8 @@ pub fn list(call: &Call<'_>, caller: &Caller) -> Vec<Author> {
         let mut lineage = directory.ancestors(key).chain([*key]);
         caller.shard.scoped_key().is_none_or(|own| lineage.any(|it| it.hash == own.0[..]))
     };
-    let described = |key: &KeyRecord| Author {
-        key_id: key.key_id.clone(),
-        key_label: (!key.label.is_empty()).then(|| key.label.clone()),
-    };
+    let described =
+        |key: &KeyRecord| Author { key_id: key.key_id.clone(), key_label: shown_label(key) };
     keys_of(&directory, &caller.tenant).filter(is_visible).map(described).collect()
 }
 
@@ -51,7 +73,10 @@ pub fn key_ids(call: &Call<'_>, caller: &Caller, by: &str) -> Result<Vec<String>
     let keys = keys.filter(|key| is_named(key) || directory.ancestors(key).any(is_named));
     let ids =
         keys.map(|key| key.key_id.clone()).chain((is_id || by == AGENT).then(|| by.to_owned()));
-    let ids: BTreeSet<_> = ids.collect();
+    let mut ids: BTreeSet<_> = ids.collect();
+    if ids.is_empty() && by == OPERATOR {
+        ids.extend(directory.all_keys_of("").map(|key| key.key_id.clone()));
+    }
     if by.is_empty() || ids.is_empty() {
         let expected = "the id or label of a key, as `ranch history PATH --long` shows them";
         return Err(ApiError::BadParameter { field: "by", expected });

@@ -1,6 +1,7 @@
 //! Keys with a scope: how they are created, what they may do, and what records them.
 
 mod every_route;
+mod protected;
 
 use std::time::Duration;
 
@@ -28,9 +29,9 @@ fn scope() -> Value {
     ])
 }
 
-/// Creates the key [`ANNA`]. Returns a client with it, and the key's id.
+/// Creates the key [`ANNA`], which may erase. Returns a client with it, and the key's id.
 pub async fn add_key(router: &Router, scope: Value) -> (Client, String) {
-    let body = json!({"role": "rw", "scope": scope, "key": ANNA, "label": "Anna"});
+    let body = json!({"scope": scope, "key": ANNA, "label": "Anna", "erases_history": true});
     let made = router.client(ADMIN).post(KEYS, body.to_string()).await.with_status(201);
     (router.client(ANNA), made.json()["key_id"].as_str().unwrap().to_owned())
 }
@@ -116,7 +117,10 @@ async fn the_history_names_the_key_of_each_change() {
     admin.delete(&format!("{KEYS}/{id}")).await;
     let history = succeed(&will, "GET history/agents/anna/a").await.json();
     assert_eq!(each(&history["results"], "key_id"), json!(["k-01", id, "k-ff", id, "k-01"]));
-    assert_eq!(each(&history["results"], "key_label"), json!([null, "Anna", null, "Anna", null]));
+    assert_eq!(
+        each(&history["results"], "key_label"),
+        json!([null, "Anna", "operator", "Anna", null])
+    );
     let changes = succeed(&will, "GET watch?from=3&every=true&wait=0").await.json();
     assert_eq!(each(&changes["changes"], "key_id"), json!([id, "k-01"]));
 }
@@ -269,5 +273,23 @@ async fn a_folder_move_is_recorded_and_shown_only_for_keys_with_both_folders() {
             found.dedup();
             assert_eq!(found, [expected], "{request}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_key_with_a_scope_erases_only_on_request() {
+    let (router, admin) = Router::with_client(ADMIN).await;
+    let scope = json!([{"in": "a/"}]);
+    for (body, may_erase) in [
+        (json!({}), true),
+        (json!({"scope": scope}), false),
+        (json!({"scope": scope, "erases_history": true}), true),
+    ] {
+        let key = admin.post(KEYS, body.to_string()).await.json();
+        assert_eq!(key["erases_history"], may_erase, "{body}");
+        let client = router.client(key["api_key"].as_str().unwrap());
+        succeed(&client, "PUT write/a/note hay").await;
+        let status = if may_erase { 200 } else { 403 };
+        assert_eq!(send(&client, "DELETE history/a/note").await.status, status, "{body}");
     }
 }

@@ -656,9 +656,9 @@ class Ranch:
     ) -> Key:
         """Create a key of a tenant. The client needs an admin key.
 
-        With `scope`, the key may only do what one of these rules allows. With
-        `erases_history=False`, its changes can always be undone. `manages_keys` decides whether it
-        may create child keys.
+        With `scope`, the key may only do what these rules allow. Without `erases_history`, its
+        changes can always be undone. With `manages_keys`, it may create child keys. By default,
+        only an `rw` key without a scope has these two rights.
         """
         steps = _keys.add(
             _keys.of_tenant(tenant),

@@ -43,7 +43,8 @@ pub enum RuleRole {
     Ro,
 }
 
-/// Allows access to some scrolls. A key may do what any rule of its scope allows.
+/// Allows access to some scrolls. A key may do what any rule of its scope allows, but an `ro` rule
+/// that lies wholly inside an `rw` rule protects its scrolls.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScopeRule {
@@ -91,7 +92,7 @@ pub struct NewKey {
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     pub manages_keys: Option<bool>,
-    /// Whether the key may erase history. By default, an `rw` key may.
+    /// Whether the key may erase history. By default, only an `rw` key without a scope may.
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     pub erases_history: Option<bool>,

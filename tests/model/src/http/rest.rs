@@ -316,6 +316,8 @@ pub(super) fn admin(context: &Context<'_>, admin: &Admin) -> Request {
         Admin::AddKey { number, grant } => {
             let mut body = new_key(grant);
             body["key"] = context.secret(*number).into();
+            // With a scope, an operator's key has this right only on request.
+            body["erases_history"] = grant.may_write.into();
             Request::new("POST", "admin/tenants/{}/keys", &[id]).with_json(body)
         }
         Admin::RevokeKey(number) => {

@@ -25,6 +25,8 @@ use crate::notes::authors;
 /// Maximum size of a request for a key, in bytes.
 const BODY_BYTES_MAX: u64 = 8 << 10;
 const PATH: &str = "/api/v2/keys";
+/// Labels that only an operator may give.
+const OWNER_LABELS: [&str; 3] = ["owner", "admin", "administrator"];
 
 pub async fn list(call: &Call<'_>, caller: &Caller) -> Result<Response, ApiError> {
     let own = own_key(call, caller)?;
@@ -59,7 +61,9 @@ pub async fn add(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Res
     let action = match new.expires_at.as_deref().map(keys::expiry).transpose() {
         Ok(expires_ms) => {
             let request = KeyRecord { expires_ms, ..request };
-            let decide = |it: &Directory| child_key::add(it, &request, date::now_ms()).map(drop);
+            let decide = |it: &Directory| {
+                request.check_protection(&child_key::add(it, &request, date::now_ms())?.key)
+            };
             let checked = check(call, decide).await;
             checked.map(|()| Action::AddChildKey(request))
         }
@@ -110,6 +114,9 @@ fn label(call: &Call<'_>, caller: &Caller, label: String) -> Result<String, ApiE
     if label.is_empty() || label.trim() != label || label.contains(is_invisible) || is_id {
         let expected = "a name such as laptop, without invisible characters, and not a key id";
         return Err(ApiError::BadParameter { field: "label", expected });
+    }
+    if authors::passes_for(&label, &OWNER_LABELS) {
+        return Err(keys::MISLEADING_LABEL);
     }
     keys::label(label)
 }

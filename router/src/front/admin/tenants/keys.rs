@@ -10,19 +10,26 @@ use ranch_api::keys::{
 use ranch_api::tenants_file::HASH_PREFIX;
 use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
+use ranch_proto::ended_keys::KeySource;
 use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::Action, record};
 
 use super::{TENANT_ID, input, propose, record_of};
-use crate::describe::{Description, Parameter, STRING, argument, json, query};
+use crate::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
 use crate::forwarding::auth::scope;
 use crate::forwarding::tenant_records::key_record;
 use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::front::admin::change::{Change, change_directory};
 use crate::http::date;
 use crate::http::response::{self, Response};
+use crate::notes::authors;
 
 /// Maximum length of a label, in characters.
 const LABEL_MAX: usize = 100;
+
+pub(super) const MISLEADING_LABEL: ApiError = ApiError::BadParameter {
+    field: "label",
+    expected: "a name such as laptop, which nobody takes for the owner or the operator",
+};
 
 /// Creates a key.
 pub async fn add(call: &Call<'_>, tenant: &str, body: &Bytes) -> Result<Response, ApiError> {
@@ -72,13 +79,19 @@ fn addition(
         let expected = "false for a key for metrics";
         return Err(ApiError::BadParameter { field: "manages_keys", expected });
     }
+    let source = if call.query.flag("if_new")? { KeySource::Listing } else { KeySource::Operator };
+    check_return(call, secret, source)?;
     let scope = new.scope.map(|rules| scope::parse(&rules, new.role)).transpose()?;
+    // An admin key's label never appears in a tenant's history.
+    let label = new.label.map(|it| if role == Role::Admin { printable(it) } else { label(it) });
+    // A key that may erase shares the history's budget, and evicts versions outside its scope.
+    let erases_history = new.erases_history.or((role == Role::ScopedReadWrite).then_some(false));
     Ok(Action::AddKey(KeyRecord {
         scope: scope.unwrap_or_default(),
-        label: new.label.map(label).transpose()?.unwrap_or_default(),
+        label: label.transpose()?.unwrap_or_default(),
         expires_ms: new.expires_at.as_deref().map(expiry).transpose()?,
         manages_keys: new.manages_keys,
-        erases_history: erasure_right(new.erases_history, new.role)?,
+        erases_history: erasure_right(erases_history, new.role)?,
         ..new_key(call, tenant, secret, role)?
     }))
 }
@@ -201,6 +214,17 @@ fn check_chosen(key: &str) -> Result<&str, ApiError> {
     Ok(key)
 }
 
+/// Refuses a key that has ended, and that this source may not bring back.
+pub(super) fn check_return(
+    call: &Call<'_>,
+    secret: &Secret,
+    source: KeySource,
+) -> Result<(), ApiError> {
+    let directory = call.app.directory().read();
+    let hashes = directory.hashes_of(secret.expose());
+    directory.check_return(&hashes, source).map_err(|_| ApiError::KeyEnded)
+}
+
 /// The record of a new key. Fails if the key is in use.
 pub(super) fn new_key(
     call: &Call<'_>,
@@ -216,7 +240,12 @@ pub(super) fn new_key(
     Ok(key_record(hash, tenant, role))
 }
 
+/// Validates the label of a tenant's key.
 pub(super) fn label(label: String) -> Result<String, ApiError> {
+    if authors::is_reserved(&label) { Err(MISLEADING_LABEL) } else { printable(label) }
+}
+
+fn printable(label: String) -> Result<String, ApiError> {
     if label.chars().count() <= LABEL_MAX && !label.contains(char::is_control) {
         return Ok(label);
     }
@@ -244,7 +273,10 @@ pub const LIST: Description = Description::new(
 
 pub const ADD: Description = Description::new(
     "Create another key",
-    &[TENANT_ID],
+    &[
+        TENANT_ID,
+        query("if_new", FLAG, "Refuse a key that was replaced, or whose tenant was purged."),
+    ],
     &[json::<CreatedKey>(201, "The key, which is shown only once.")],
 )
 .with_json::<NewKey>();

@@ -65,7 +65,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     manage_keys: Option<bool>,
-    /// Let the key erase history: on or off [default: on for an rw key].
+    /// Let the key erase history: on or off [default: on for an rw key without a scope].
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(),
           hide_possible_values = true)]
     erase_history: Option<bool>,
@@ -183,12 +183,12 @@ pub fn key_table(answer: &Value) -> String {
             row.push(cell);
         }
     }
-    if keys.iter().any(|key| key.get("parent").is_some()) {
-        for (row, cells) in
-            table.iter_mut().zip(rows(&["parent", "manages_keys", "erases_history"], keys))
-        {
-            row.extend(cells);
-        }
+    // Admin keys have none of these, and only child keys have a parent.
+    let optional = ["parent", "manages_keys", "erases_history"].into_iter();
+    let present: Vec<_> =
+        optional.filter(|&name| keys.iter().any(|key| key.get(name).is_some())).collect();
+    for (row, cells) in table.iter_mut().zip(rows(&present, keys)) {
+        row.extend(cells);
     }
     text::table(&table)
 }
