@@ -67,7 +67,7 @@ pub fn add_header(response: &mut Response, scroll_type: ScrollType<'_>) {
 pub struct Download {
     source: Source,
     /// Differs from the requested phext for a version from before a move.
-    phext: String,
+    pub phext: String,
     pub scroll: Scroll,
     /// Applied index of a stale read.
     pub applied: Option<u64>,

@@ -77,6 +77,7 @@ fn earlier_address(version: &Change) -> Option<ScrollAddress> {
 }
 
 /// A part of the text of a version.
+#[derive(Clone)]
 pub struct Part {
     /// Where the version is stored.
     pub address: ScrollAddress,

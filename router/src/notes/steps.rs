@@ -296,6 +296,7 @@ impl Operation {
         }
         if self.op.kind() == Kind::Restore {
             self.resolve_moments(call, caller).await?;
+            Box::pin(exclusions::check_undo(call, caller, &self.op)).await?;
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::notes::scrolls::{self, Change, REVISION, ScrollAddress};
 use crate::notes::source::Source;
 use crate::notes::uploads::Upload;
 use crate::notes::version_info;
-use crate::notes::{past, preconditions};
+use crate::notes::{exclusions, past, preconditions};
 
 /// Maximum versions in a response.
 const LISTED_MAX: u64 = 10_000;
@@ -128,6 +128,10 @@ async fn write_again(
         return Err(ApiError::FileAtCoordinate);
     }
     let is_own = first.address == *address;
+    if !is_own {
+        let version = Download::of_version(Source::new(call, caller)?, first.clone());
+        exclusions::check_version(call, caller, &version, address)?;
+    }
     let earlier = version_info::attributes(&first.version);
     // A write without the flag would keep that of the current version.
     let attributes = Attributes { executable: Some(earlier.executable()), ..earlier };

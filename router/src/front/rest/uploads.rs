@@ -19,10 +19,10 @@ use crate::forwarding::request::params::Query;
 use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
-use crate::notes::Notes;
 use crate::notes::files::Download;
 use crate::notes::scrolls::ScrollAddress;
 use crate::notes::uploads::{self, Upload};
+use crate::notes::{Notes, exclusions};
 
 /// A request without bytes waits for those with bytes for the request deadline divided by this.
 const WAIT_DIVISOR: u32 = 4;
@@ -109,6 +109,7 @@ async fn add(
     };
     body::refuse(call, caller, body, "omitted with from").await?;
     let version = Download::open(call, caller, &source, Some(At::Revision(revision))).await?;
+    exclusions::check_version(call, caller, &version, address)?;
     if range.end > version.scroll.length {
         let expected = "at most the bytes that the version has after from_offset";
         return Err(ApiError::BadParameter { field: "length", expected });
@@ -143,7 +144,7 @@ impl CopiedRange {
             let missing = ApiError::BadParameter { field, expected: "given with from" };
             query.number(field).and_then(|number| number.ok_or(missing))
         };
-        let phext = query.get("from_p").filter(|name| !name.is_empty()).unwrap_or(phext);
+        let phext = query.get("from_p").unwrap_or(phext);
         let phext = PhextName::parse(phext)?.into_string();
         let address = ScrollAddress { phext, coordinate: Coordinate::parse(from)? };
         let start = query.number("from_offset")?.unwrap_or(0);
