@@ -77,6 +77,10 @@ pub fn is_tenant_id(id: &str) -> bool {
         && bytes.iter().all(|&b| word(b) || b == b'_' || b == b'-')
 }
 
+/// The id that no new tenant gets, because `admin/tenants/add` is a route. Earlier releases
+/// allowed it.
+pub const RESERVED_TENANT_ID: &str = "add";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -39,7 +39,7 @@ use crate::http::request_log::{self, REQUEST_ID, RequestLine};
 use crate::http::response::{Response, ResponseBody};
 use crate::http::{cors, negotiate};
 use crate::metrics::RouteLabel;
-use crate::notes::{Notes, preconditions};
+use crate::notes::{Notes, preconditions, scrolls};
 use crate::options::Options;
 use crate::paths;
 use crate::routes::handler::{self, Handler, Metadata, Outcome};
@@ -113,7 +113,7 @@ async fn respond(router: &Router, peer: Peer, slot: &Slot, request: Request<Inco
     let sender = (body.sender(), Call::attempt_number(&parts.headers).unwrap_or(0));
     let app = &router.background.with_context(Arc::new(RequestContext::new(Some(sender))));
     let exchange = &Exchange { router, app, peer, parts: &parts };
-    let target = router.routes.find(parts.uri.path());
+    let target = router.routes.find_for(&parts.method, parts.uri.path());
     let route = target.route;
     let mut caller = None;
     let mut admission = RequestCharge::new(slot);
@@ -392,6 +392,11 @@ async fn serve(
     let query = query?;
     if writes || route.dialect.is_strict() {
         check_parameters(route, endpoint, &query)?;
+    }
+    if writes && route.audience == Audience::Tenants && route.dialect != Dialect::Sq {
+        let is_restore = matches!(route.label, RouteLabel::Call(CallMethod::Restore));
+        let takes_all = is_restore && query.flag("recursive")?;
+        scrolls::check_changed_phexts(["p", "to_p"].map(|it| (it, query.get(it))), takes_all)?;
     }
     let has_content = writes || parts.method == Method::POST;
     if has_content && check_content(&parts.headers)? {

@@ -67,9 +67,6 @@ pub async fn write(
         return Box::pin(merge::respond(call, caller, address, body)).await;
     }
     let text = scrolls::text(call, caller, body).await?;
-    if text.is_empty() {
-        scrolls::reject_empty_phext("p", call.query.get("p"))?;
-    }
     scrolls::update(call, caller, address, text).await
 }
 
@@ -82,7 +79,6 @@ pub async fn delete(
     if ranges::is_recursive(call.query)? {
         return Box::pin(ranges::delete(call, caller, &argument)).await;
     }
-    scrolls::reject_empty_phext("p", call.query.get("p"))?;
     scrolls::delete(call, caller, decoded_address(call, &argument)?).await
 }
 
@@ -96,7 +92,6 @@ pub async fn restore(
     if ranges::is_recursive(call.query)? {
         return Box::pin(ranges::restore(call, caller, &argument)).await;
     }
-    scrolls::reject_empty_phext("p", call.query.get("p"))?;
     history::restore(call, caller, notes, decoded_address(call, &argument)?).await
 }
 

@@ -55,11 +55,28 @@ pub fn phext(query: &Query<'_>) -> Result<String, ApiError> {
     Ok(name.unwrap_or_default().into_string())
 }
 
-/// Refuses an empty phext name in a request that deletes, moves or restores. It may be an unset
-/// variable, and must not select the default phext.
-pub fn reject_empty_phext(field: &'static str, name: Option<&str>) -> Result<(), ApiError> {
-    let expected = "a phext's name or omitted, but it is empty; nothing was changed";
-    if name == Some("") { Err(ApiError::BadParameter { field, expected }) } else { Ok(()) }
+/// Checks the fields that name the phext of a change, and the phext to which it moves or copies.
+///
+/// An empty name may be an unset variable, and must not select the default phext. `*` means all
+/// phexts where a request `takes_all`, so elsewhere it must not mean a phext with that name. Such a
+/// phext, which SQ's API can create, can still be moved away.
+pub fn check_changed_phexts(
+    [phext, target]: [(&'static str, Option<&str>); 2],
+    takes_all: bool,
+) -> Result<(), ApiError> {
+    for ((field, name), allows_star) in [(phext, takes_all || target.1.is_some()), (target, false)]
+    {
+        let expected = match name {
+            Some("") => "a phext's name or omitted, but it is empty; nothing was changed",
+            Some("*") if !allows_star => {
+                "one phext's name, because this request cannot change all phexts; nothing was \
+                 changed"
+            }
+            _ => continue,
+        };
+        return Err(ApiError::BadParameter { field, expected });
+    }
+    Ok(())
 }
 
 impl ScrollAddress {

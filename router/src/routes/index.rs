@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use http::Method;
+use ranch_proto::ids::RESERVED_TENANT_ID;
+
 use super::Route;
 use super::table::UNKNOWN;
 use crate::metrics::RouteLabel;
@@ -12,6 +15,10 @@ use crate::paths;
 
 /// Maximum arguments in a path pattern.
 pub const ARGUMENTS_MAX: usize = 2;
+
+/// The route that adds a tenant, and the route of one tenant.
+const ADD_TENANT: &str = "/api/v2/admin/tenants/add";
+const ONE_TENANT: &str = "/api/v2/admin/tenants/{id}";
 
 /// A path's arguments in order, not yet percent-decoded. Unused ones are empty.
 pub type Arguments<'a> = [&'a str; ARGUMENTS_MAX];
@@ -58,6 +65,17 @@ impl Index {
             index.labels_by_verb.entry(paths::verb(route.path)).or_insert(route.label);
         }
         index
+    }
+
+    /// As [`Index::find`], but also reaches a tenant whose id a literal segment hides.
+    pub fn find_for<'a>(&self, method: &Method, path: &'a str) -> Target<'a> {
+        if path == ADD_TENANT
+            && let tenant = self.find(ONE_TENANT)
+            && tenant.route.endpoint(method).is_ok()
+        {
+            return Target { arguments: [RESERVED_TENANT_ID, ""], ..tenant };
+        }
+        self.find(path)
     }
 
     pub fn find<'a>(&self, path: &'a str) -> Target<'a> {

@@ -56,6 +56,13 @@ fn literals_precede_arguments_in_any_order_of_the_table() {
 }
 
 #[test]
+fn only_the_reserved_tenant_id_collides_with_a_route() {
+    let below = ROUTES.iter().filter_map(|route| route.path.split_once("/tenants/"));
+    let literals = below.map(|(_, rest)| rest).filter(|rest| !rest.starts_with('{'));
+    assert_eq!(literals.collect::<Vec<_>>(), [ranch_proto::ids::RESERVED_TENANT_ID]);
+}
+
+#[test]
 fn an_unknown_path_has_the_label_of_its_verb() {
     let (index, other) = (Index::new(ROUTES), UNKNOWN.label);
     for (path, label) in [

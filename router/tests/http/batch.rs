@@ -45,13 +45,16 @@ async fn results_come_in_order_with_revisions_and_texts() {
 }
 
 #[tokio::test]
-async fn a_write_takes_an_empty_phext_as_absent() {
+async fn a_read_takes_an_empty_phext_as_absent() {
     let (_router, client) = Router::with_client(WILL).await;
     for (query, phext) in [("", "index"), ("?p=", "index"), ("?p=notes", "notes")] {
         let text = format!("by {query}");
-        let ops = json!({"ops": [{"op": "write", "p": "", "c": A, "text": text}]});
-        client.post(&format!("/api/v2/batch{query}"), ops.to_string()).await.with_status(200);
-        client.get(&format!("/api/v2/select?p={phext}&c={A}")).await.is(200, &text);
+        client
+            .post(&format!("/api/v2/update?p={phext}&c={A}"), text.clone())
+            .await
+            .with_status(200);
+        let ops = json!({"ops": [{"op": "read", "p": "", "c": A}]});
+        client.post(&format!("/api/v2/batch{query}"), ops.to_string()).await.says(200, &text);
     }
 }
 

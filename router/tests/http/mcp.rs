@@ -209,7 +209,7 @@ async fn agents_cannot_store_keys() {
 #[tokio::test]
 async fn arguments_are_accepted_as_models_send_them() {
     let (_router, client) = Router::with_client(WILL).await;
-    let write = json!({"phext": "", "coordinate": "a", "text": "hay\r\noats", "if_revision": "0"});
+    let write = json!({"ttl_s": "", "coordinate": "a", "text": "hay\r\noats", "if_revision": "0"});
     answer_of(&client, "write_scroll", write.clone()).await;
     assert!(refusal_of(&client, "write_scroll", write).await.contains("has changed"));
     let edit = json!({

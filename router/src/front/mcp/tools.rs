@@ -28,7 +28,7 @@ use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
 use crate::forwarding::auth::scope;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::notes::Notes;
-use crate::notes::scrolls::ScrollAddress;
+use crate::notes::scrolls::{self, ScrollAddress};
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
 pub use excerpt::Excerpt;
@@ -335,10 +335,18 @@ pub async fn call(
     let Some((effect, tool)) = TOOLS.iter().find(|(_, tool)| tool.name == name) else {
         return Err(ErrorData::invalid_params(format!("there is no tool {name:?}"), None));
     };
-    let arguments = arguments::normalize(&tool.input_schema, params.remove("arguments"));
+    let given = params.remove("arguments");
+    let name_in = |field: &str| given.as_ref().and_then(|it| it[field].as_str());
+    let names = ["phext", "to_phext"].map(|field| (field, name_in(field)));
+    let checked_names = scrolls::check_changed_phexts(names, false);
+    let arguments = arguments::normalize(&tool.input_schema, given);
     let phext = arguments["phext"].as_str().map(str::to_owned);
     let outcome = if *effect != Effect::Reads && !caller.may_write {
         Err(ApiError::ReadOnlyKey.into())
+    } else if *effect != Effect::Reads
+        && let Err(error) = checked_names
+    {
+        Err(error.into())
     } else if *effect == Effect::Reads && tool.name != "recent_changes" {
         // A watcher takes this memory itself, and only while it reads.
         match call.app.budget.pages(caller.owner(), PAGE_MEMORY_BYTES).await {

@@ -133,7 +133,11 @@ impl Checker {
     }
 
     fn op(&self, mut given: RequestedOp, reads_files: bool) -> Result<Op, ApiError> {
-        // As in a query, an empty name counts as absent unless the operation deletes.
+        if given.kind != Kind::Read {
+            let name = given.p.as_deref().or(self.phext.as_deref());
+            scrolls::check_changed_phexts([("p", name), ("", None)], false)?;
+        }
+        // As in a query, an empty name counts as absent in a read.
         let phext = given
             .p
             .as_deref()
@@ -169,9 +173,6 @@ impl Checker {
         }
         // Writing an empty text deletes the scroll.
         let removes = given.kind == Kind::Write && text.is_empty() && media_type.is_none();
-        if removes || matches!(given.kind, Kind::Delete | Kind::Touch) {
-            scrolls::reject_empty_phext("p", given.p.as_deref().or(self.phext.as_deref()))?;
-        }
         Ok(Op {
             kind: if removes { Kind::Delete } else { given.kind }.into(),
             phext: phext.unwrap_or_default().into_string(),

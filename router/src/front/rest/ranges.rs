@@ -30,7 +30,6 @@ pub async fn transfer(
 ) -> Result<Response, ApiError> {
     let phext = scrolls::phext(call.query)?;
     let given = |name| call.query.get(name).filter(|value| !value.is_empty());
-    scrolls::reject_empty_phext("to_p", call.query.get("to_p"))?;
     let to_phext = given("to_p").map(PhextName::parse).transpose()?.map(PhextName::into_string);
     // An empty `from` may be an unset variable, and must not select the whole phext.
     let is_whole = to_phext.is_some() && call.query.get("from").is_none();
@@ -116,7 +115,6 @@ async fn respond(
     operation: Operation,
 ) -> Result<Response, ApiError> {
     preconditions::reject(call.headers, false)?;
-    scrolls::reject_empty_phext("p", call.query.get("p"))?;
     let expected = "omitted: it applies to a single scroll";
     if let Some(field) = ["ttl_s", "keep_ttl"].into_iter().find(|it| call.query.get(it).is_some()) {
         return Err(ApiError::BadParameter { field, expected });

@@ -17,7 +17,6 @@ pub async fn respond(
     caller: &Caller,
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
-    scrolls::reject_empty_phext("p", call.query.get("p"))?;
     let seconds = call.query.number("ttl_s").ok().flatten().ok_or(INVALID_TTL)?;
     let sentence = |_| match seconds {
         0 => "Does not expire".to_owned(),

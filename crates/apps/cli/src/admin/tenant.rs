@@ -19,7 +19,7 @@ use ranch_connection::options::{AdminArgs, parse_secret};
 use ranch_http_client::Call;
 use ranch_http_client::api::{NewTenant, admin};
 use ranch_proto::api_key::Secret;
-use ranch_proto::ids::is_tenant_id;
+use ranch_proto::ids::{RESERVED_TENANT_ID, is_tenant_id};
 use ranch_terminal::text;
 use serde_json::Value;
 
@@ -258,6 +258,14 @@ pub fn parse_tenant_id(text: &str) -> Result<String, &'static str> {
     let rule = "a tenant's id has 1 to 63 characters of a-z 0-9 _ -, and begins with a letter or \
                 digit";
     is_tenant_id(text).then(|| text.to_owned()).ok_or(rule)
+}
+
+/// Parses the id of a tenant that a command creates.
+pub fn parse_new_id(text: &str) -> Result<String, &'static str> {
+    if text == RESERVED_TENANT_ID {
+        return Err("this id is reserved, because it is part of an API path; choose another");
+    }
+    parse_tenant_id(text)
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{NewTenant, ProfileName};
 use ranch_proto::api_key::Secret;
-use ranch_proto::ids::is_tenant_id;
+use ranch_proto::ended_keys::KeySource;
+use ranch_proto::ids::{RESERVED_TENANT_ID, is_tenant_id};
 use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -47,7 +48,12 @@ fn action(call: &Call<'_>, new: NewTenant, secret: &Secret) -> Result<Action, Ap
     if call.app.tenant(&tenant.id).is_ok() {
         return Err(ApiError::TenantTaken { tenant: tenant.id });
     }
+    if tenant.id == RESERVED_TENANT_ID {
+        let expected = "another id than add, which is part of this request's path";
+        return Err(ApiError::BadParameter { field: "tenant_id", expected });
+    }
     let keys = vec![keys::new_key(call, &tenant.id, secret, Role::ReadWrite)?];
+    keys::check_return(call, secret, KeySource::Listing)?;
     Ok(Action::AddTenant(PutTenant { tenant: Some(tenant), keys, ..PutTenant::default() }))
 }
 

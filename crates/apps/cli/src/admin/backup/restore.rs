@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::repository::{CONSOLE, RepositoryArgs, location};
 use crate::account::login::invitation;
-use crate::admin::tenant::{archive, parse_tenant_id};
+use crate::admin::tenant::{archive, parse_new_id, parse_tenant_id};
 use crate::error::CliError;
 use crate::output;
 
@@ -45,7 +45,7 @@ pub struct RestoreArgs {
     tenant: Option<String>,
     /// Tenant id in this ranch [default: its id in the backup]. A tenant with another id gets a new
     /// key instead of those in the backup.
-    #[arg(long = "as", value_name = "NEW", requires = "tenant", value_parser = parse_tenant_id)]
+    #[arg(long = "as", value_name = "NEW", requires = "tenant", value_parser = parse_new_id)]
     new: Option<String>,
     /// Write and delete scrolls of the existing tenant until they match the backup. Its keys,
     /// settings, history and watchers stay. After a loss, only add what is missing or newer.
