@@ -113,9 +113,8 @@ def test_every_client(name: str, certificates: Path) -> None:
             socket.create_server(("::1", 0), family=socket.AF_INET6).close()
         except OSError:
             pytest.skip("this machine has no IPv6")
-    clients = [it for it in CLIENTS if it not in case.get("skip", [])]
-    with ThreadPoolExecutor(len(clients)) as pool:
-        runs = {it: pool.submit(check, case, it, certificates) for it in clients}
+    with ThreadPoolExecutor(len(CLIENTS)) as pool:
+        runs = {it: pool.submit(check, case, it, certificates) for it in CLIENTS}
     failures = [
         f"{it}: {error}" for it, run in runs.items() if (error := run.exception()) is not None
     ]

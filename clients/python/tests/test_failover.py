@@ -41,14 +41,6 @@ def test_an_abandoned_connection_is_reset() -> None:
             connection.makefile("rb").read()
 
 
-def test_a_remote_router_is_reached_through_http_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
-    with Server(DONE) as proxy:
-        monkeypatch.setenv("http_proxy", proxy.url)
-        monkeypatch.setenv("no_proxy", "localhost")
-        assert Ranch("http://ranch.test", "oats").write("a", "hay") == 7
-    assert proxy.received[0].headers["host"] == "ranch.test"
-
-
 def test_each_address_of_a_name_is_used(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def look_up(host: str, *more: Any, **options: Any) -> list[Any]:
         hosts = ["127.0.0.1", "127.0.0.2"] if host.endswith(".test") else [host]

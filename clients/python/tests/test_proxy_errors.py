@@ -61,7 +61,6 @@ def failure(kind: Kind, url: str, expected: type[Exception]) -> str:
         ("HTTPS_PROXY", f"https://{REMOTE}"),
         ("HTTPS_PROXY", "https://127.0.0.1:{port}"),
         ("https_proxy", f"https://{REMOTE}"),
-        ("HTTP_PROXY", f"http://{REMOTE}"),
         ("ALL_PROXY", f"https://{REMOTE}"),
     ],
 )

@@ -52,16 +52,19 @@ class Proxy:
 def for_router(url: str) -> Proxy | None:
     """Return the proxy that the environment names for a URL, even if that is on loopback."""
     router = httpx.URL(url)
-    port = router.port or (443 if router.scheme == "https" else 80)
+    # Without TLS, a proxy would see the key and the texts.
+    if router.scheme != "https":
+        return None
+    port = router.port or 443
     entries = re.split(r"[, ]", _variable("no").lower())
     if any(_is_exception(entry, router.host, port) for entry in entries):
         return None
-    proxy = _variable(router.scheme) or _variable("all")
+    proxy = _variable("https") or _variable("all")
     if not proxy:
         return None
     scheme, _, rest = proxy.partition("://") if "://" in proxy else ("http", "", proxy)
     user, at, server = rest.rpartition("@")
-    names = f"{router.scheme}_proxy", f"{router.scheme.upper()}_PROXY", "all_proxy", "ALL_PROXY"
+    names = "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"
     source = next((it for it in names if os.environ.get(it) == proxy), "the system's settings")
     return Proxy(f"{scheme}://{quote(user, safe='%:')}{at}{server}", source)
 
@@ -82,9 +85,9 @@ def parse_address(host: str) -> IPv4Address | IPv6Address | None:
 
 
 def _variable(scheme: str) -> str:
-    # `getproxies` adds the settings of macOS and Windows, and distrusts the HTTP_PROXY of CGI.
+    # `getproxies` adds the settings of macOS and Windows.
     name = f"{scheme}_proxy"
-    upper = os.environ.get(name.upper()) if scheme != "http" else None
+    upper = os.environ.get(name.upper())
     return os.environ.get(name) or upper or urllib.request.getproxies().get(scheme, "")
 
 

@@ -75,8 +75,7 @@ class Routers:
         for url in dict.fromkeys(connection.urls):
             proxy = _proxies.for_router(url)
             if proxy and _proxies.is_loopback(url):
-                is_only_and_encrypted = connection.urls == [url] and url.startswith("https://")
-                if is_only_and_encrypted and proxy.is_loopback():
+                if connection.urls == [url] and proxy.is_loopback():
                     self._out_of_sandbox = [Route(url, proxy=proxy)]
                 proxy = None
             self._by_url[url] = [Route(url, proxy=proxy)]
