@@ -14,6 +14,7 @@ pub mod command;
 mod compat;
 pub mod coordinate;
 pub mod directory;
+pub mod ended_keys;
 pub mod grant;
 pub mod hex;
 pub mod history_retention;

@@ -40,8 +40,10 @@ pub const SERVED_MIN: u32 = 10;
 pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 /// The fixes of losses and leaks that need a new format, each with its [`Feature::since`]. Below
 /// that cluster version, the status shows the text.
-pub const FIXES: &[(u32, &str)] =
-    &[(Feature::DiskRefusals.since(), "deleting a large folder with its history on a full disk")];
+pub const FIXES: &[(u32, &str)] = &[
+    (Feature::EndedKeys.since(), "refusing the keys of purged tenants in every file and import"),
+    (Feature::DiskRefusals.since(), "deleting a large folder with its history on a full disk"),
+];
 
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

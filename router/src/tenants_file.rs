@@ -8,12 +8,14 @@
 //! the file are stored in a sidecar file ([`sidecar`]), which routers that share the tenants file
 //! also share, and in the records of the meta group.
 //!
-//! A file that cannot be parsed changes nothing, and is never written to.
+//! No edit brings back ended access or drops history ([`refusals`]). A file that cannot be parsed
+//! changes nothing, and is never written to.
 
 mod apply;
 mod edits;
 mod namesakes;
 mod plan;
+mod refusals;
 mod render;
 mod service;
 mod sidecar;
@@ -47,6 +49,9 @@ pub struct Summary {
     pub rejected: Vec<String>,
     /// What was ignored, and why.
     pub warnings: Vec<String>,
+    /// The file was not read, because its edits wait for a request.
+    #[serde(skip)]
+    pub is_deferred: bool,
 }
 
 /// Why a tenants file did not take effect. The messages contain no path, because everybody who may

@@ -386,6 +386,19 @@ pub enum ApiError {
     /// An API key that is in use.
     #[error("this key is in use; choose another one, or omit it to generate one")]
     KeyTaken,
+    /// An API key that may not return in this way.
+    #[error(
+        "this key was revoked or replaced, or its tenant was purged; choose another one, or omit \
+         it to generate one. Unless it was revoked, `ranch tenant key add ID --tenant-key KEY` \
+         makes it valid again"
+    )]
+    KeyEnded,
+    /// A lower quota, while the tenant's shard does not answer.
+    #[error(
+        "cannot check that this quota has room for the tenant's earlier versions, so nothing was \
+         changed: try again, or add --force (force=true)"
+    )]
+    HistoryUnknown,
     /// The tenant has no such key.
     #[error("the tenant has no key of this name; list them to see their names")]
     NoKey,

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ranch_platform::plural::counted;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{KeyRecord, Role, TenantRecord};
 use ranch_proto::{Directory, Shards};
@@ -12,7 +11,7 @@ use crate::forwarding::ApiError;
 use crate::forwarding::forward::Forward;
 use crate::http::date;
 
-/// Maximum wait for the size of a history, before a quota is set without it.
+/// Maximum wait for the size of a history.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A key as the meta group stores it. Its id is derived from the hash, which reveals nothing.
@@ -42,27 +41,34 @@ pub fn check_zone(directory: &Directory, zone: &str) -> Result<(), ApiError> {
     Err(ApiError::NoZone { zones: zones.into_iter().map(str::to_owned).collect() })
 }
 
-/// Describes the loss if a lower quota has no room for a tenant's history. A tenant whose usage
-/// cannot be read passes, because an outage must not keep an operator from limiting it.
-pub async fn history_at_risk<S: Shards>(
+/// Why a quota needs the operator's `force`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuotaRisk {
+    /// The tenant's next write would drop this many bytes of earlier versions.
+    Drops { bytes: u64 },
+    /// The tenant's shard has not reported the size of the history.
+    Unknown,
+}
+
+/// Checks that a lower or first quota has room for a tenant's history. Every change of an existing
+/// tenant's quota must pass this, unless the operator forces it.
+pub async fn check_quota<S: Shards>(
     forward: &Forward<S>,
     id: &str,
     quota: u64,
-) -> Option<String> {
-    let tenant = forward.directory().read().tenants.get(id).cloned()?;
-    if tenant.quota_bytes.is_some_and(|before| before <= quota) {
-        return None;
-    }
+) -> Result<(), QuotaRisk> {
+    let tenant = forward.directory().read().tenants.get(id).cloned();
+    let shrinks = |it: &TenantRecord| !it.purging && it.quota_bytes.is_none_or(|old| quota < old);
+    let Some(tenant) = tenant.filter(shrinks) else { return Ok(()) };
     let usage = Box::pin(forward.usage((&tenant).into(), id));
-    let usage = tokio::time::timeout(USAGE_TIMEOUT, usage).await.ok()?.ok()?;
+    let Ok(Ok(usage)) = tokio::time::timeout(USAGE_TIMEOUT, usage).await else {
+        return Err(QuotaRisk::Unknown);
+    };
     // The least that a shard grants: the unused quota, and a tenth of the whole.
-    let budget = quota.saturating_sub(usage.storage_bytes).saturating_add(quota / 10);
-    let bytes = usage.history_bytes.saturating_sub(budget);
-    (bytes > 0).then(|| {
-        format!(
-            "this quota has no room for {} of earlier versions, which the next write of tenant \
-             {id} would drop",
-            counted(bytes, "byte")
-        )
-    })
+    let used = usage.storage_bytes.saturating_add(usage.upload_bytes);
+    let budget = quota.saturating_sub(used).saturating_add(quota / 10);
+    match usage.history_bytes.saturating_sub(budget) {
+        0 => Ok(()),
+        bytes => Err(QuotaRisk::Drops { bytes }),
+    }
 }

@@ -20,6 +20,8 @@ use ranch_proto::hex;
 use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::namesakes;
+
 /// Maximum states of an entry. The first is the operator's edit and is never dropped.
 const STATES_MAX: usize = 8;
 
@@ -51,8 +53,6 @@ pub(super) struct Edit {
     pub(super) keys: bool,
     /// The home zone was added, changed or removed.
     pub(super) home_zone: bool,
-    /// The entry meets a restored tenant, so it may be older than the end of its keys.
-    pub(super) follows_restore: bool,
 }
 
 /// All edits, and entries that only look edited.
@@ -64,7 +64,8 @@ pub(super) struct Edits {
 }
 
 /// The state of each entry in the file. Empty before the cluster exists, because keys cannot be
-/// hashed. A rejected entry keeps its state from `before`, or the recorded one.
+/// hashed. A rejected entry keeps its state from `before`, or the recorded one, except that it can
+/// disable its tenant.
 pub(super) fn states(
     directory: &Directory,
     contents: &FileContents,
@@ -104,13 +105,16 @@ pub(super) fn states(
         let keys = digest(std::slice::from_ref(key));
         (String::new(), FileState { listed: true, keys, ..FileState::default() })
     });
+    let disabled = namesakes::disabled(directory, contents);
     let rejected = contents.rejected.iter().filter_map(|rejected| {
         let id = &rejected.id;
         let recorded = || directory.file_entries.get(id)?.states.last();
         let state = before.and_then(|before| before.get(id)).or_else(recorded).cloned();
         let is_followed = directory.tenants.get(id).is_some_and(|tenant| tenant.from_file);
-        let state = state.or_else(|| is_followed.then(FileState::default))?;
-        Some((id.clone(), FileState { listed: true, ..state }))
+        let disables = disabled.contains(id.as_str());
+        let state = state.or_else(|| (is_followed || disables).then(FileState::default))?;
+        let enabled = if disables { Some(false) } else { state.enabled };
+        Some((id.clone(), FileState { listed: true, enabled, ..state }))
     });
     tenants.chain(admin).chain(rejected).collect()
 }
@@ -148,7 +152,6 @@ pub(super) fn edits(
         let is_first = recorded.is_empty() && previous.is_none_or(|previous| !previous.listed);
         if is_first && directory.tenants.get(id).is_some_and(|tenant| tenant.restored.is_some()) {
             edit.enabled = edit.enabled.filter(|enabled| !enabled);
-            edit.follows_restore = edit.keys;
         }
         let is_latest = recorded.last().is_none_or(|last| is_equivalent(last, state));
         if edit != Edit::default() {
@@ -169,7 +172,7 @@ pub(super) const fn is_newly_restored(tenant: &TenantRecord) -> bool {
 /// tenant, because a read-only file may have missed that an administrator has disabled it.
 pub(super) fn after_restore(directory: &Directory, entry: &FileTenant, edit: &mut Edit) {
     edit.enabled = edit.enabled.or(entry.enabled.filter(|it| !it));
-    (edit.quota, edit.follows_restore) = (true, true);
+    edit.quota = true;
     edit.home_zone |= entry.home_zone.is_some();
     // If no file has listed a key of this tenant, the entry may belong to a purged namesake.
     edit.keys |= directory.keys_of(&entry.id).any(|key| key.from_file);
@@ -203,7 +206,6 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
         quota: is_edit(recorded, previous, now, |state| (state.quota_bytes, state.unlimited)),
         keys: is_edit(recorded, previous, now, |state| state.keys.clone()),
         home_zone: names_zone && is_edit(recorded, previous, now, |state| state.home_zone.clone()),
-        follows_restore: false,
     }
 }
 

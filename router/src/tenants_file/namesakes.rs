@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use ranch_api::tenants_file::shapes::as_spelt;
 use ranch_api::tenants_file::{Fault, FileContents, FileError, FileKey, FileTenant, RejectedEntry};
 use ranch_proto::Directory;
+use ranch_proto::api_key::KeyHash;
 
 /// By tenant id, the `data_dir` of the last entry that was accepted.
 pub(super) type DataDirs = BTreeMap<String, String>;
@@ -31,13 +32,37 @@ pub(super) fn reject(directory: &Directory, contents: &mut FileContents, data_di
     data_dirs.extend(entries.filter_map(|it| Some((it.id.clone(), it.data_dir.clone()?))));
 }
 
+/// The tenants that rejected entries disable. An entry that may be another customer's does not.
+pub(super) fn disabled<'a>(directory: &Directory, contents: &'a FileContents) -> HashSet<&'a str> {
+    let (mut rejected, mut shared) = (HashSet::new(), HashSet::new());
+    for entry in &contents.rejected {
+        rejected.insert(&entry.id);
+        if matches!(entry.error.fault, Fault::TwoDirectories { .. }) {
+            shared.insert(&entry.id);
+        }
+    }
+    let is_its_tenant = |entry: &&FileTenant| {
+        directory.tenants.get(&entry.id).is_some_and(|tenant| {
+            let is_followed = tenant.from_file && !shared.contains(&entry.id);
+            !entry.is_id_derived || is_followed || has_its_key(directory, entry)
+        })
+    };
+    let entries = contents.disabling.iter().filter(|entry| rejected.contains(&entry.id));
+    entries.filter(is_its_tenant).map(|entry| entry.id.as_str()).collect()
+}
+
+/// Whether the tenant has one of the entry's keys, or had it until a file dropped it.
+fn has_its_key(directory: &Directory, entry: &FileTenant) -> bool {
+    let is_its_key = |hash: &KeyHash| {
+        let dropped = || directory.withdrawn_keys.get(&hash.0[..]).map(|key| &key.tenant);
+        directory.key_by_hash(hash).map(|key| &key.tenant).or_else(dropped) == Some(&entry.id)
+    };
+    entry.keys.iter().any(|key| key.hashes(directory).iter().any(is_its_key))
+}
+
 fn is_namesake(directory: &Directory, entry: &FileTenant, data_dirs: &DataDirs) -> bool {
     let Some(tenant) = directory.tenants.get(&entry.id) else { return false };
-    let is_its_key = |key: &FileKey| {
-        let record = key.hash(directory).and_then(|hash| directory.key_by_hash(&hash));
-        record.is_some_and(|record| record.tenant == entry.id)
-    };
-    if !entry.is_id_derived || !adds_keys(entry) || entry.keys.iter().any(is_its_key) {
+    if !entry.is_id_derived || !adds_keys(entry) || has_its_key(directory, entry) {
         return false;
     }
     // A restored tenant keeps the marks of its keys, but not its own.

@@ -1,11 +1,12 @@
 //! Translates the edits of a file into changes of the directory. No I/O.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use ranch_api::tenants_file::{Fault, FileContents, FileKey, FileTenant, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::patch_tenant::Field;
+use ranch_proto::schema::revocation::Cause;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
@@ -72,6 +73,15 @@ pub(super) fn plan(
             plan.changes.extend(Some(change).filter(|it| !it.commands.is_empty()));
         }
     }
+    let rejected: BTreeSet<&String> = contents.rejected.iter().map(|entry| &entry.id).collect();
+    for id in rejected {
+        let disables = edits.by_id.get(id).is_some_and(|edit| edit.enabled == Some(false));
+        let current = directory.tenants.get(id).filter(|it| disables && !it.purging);
+        if current.is_some_and(|it| it.enabled || it.is_restoring()) {
+            let commands = vec![patch(id, &[Field::Enabled], TenantRecord::default())];
+            plan.changes.push(Change { tenant: id.clone(), commands, kind: Kind::Changes });
+        }
+    }
     let removed = edits.by_id.iter().filter(|(_, edit)| edit.listing == Listing::Removed);
     let removed = removed.filter_map(|(id, _)| directory.tenants.get(id));
     for current in removed.filter(|current| current.from_file && current.enabled) {
@@ -114,23 +124,11 @@ impl Plan {
         let id = &entry.id;
         let current = directory.tenants.get(id);
         if current.is_some_and(|current| current.purging) {
-            self.warnings
-                .push(format!("tenant {id:?} is being deleted permanently; its entry is ignored"));
             return Ok(());
         }
         let mut commands = Vec::new();
-        let mut listed = entry.keys.clone();
-        listed.retain(|key| !(edit.follows_restore && is_dropped(directory, key)));
-        let is_outdated = listed.len() < entry.keys.len();
-        if is_outdated {
-            self.warnings.push(format!(
-                "the key given for {id:?} was dropped before the restore and remains invalid; \
-                 `ranch tenant key add {id} --tenant-key KEY` adds it again"
-            ));
-        }
-        // An entry with only dropped keys must not end their successor.
-        if (edit.keys || current.is_none()) && !(is_outdated && listed.is_empty()) {
-            commands = keys(directory, id, &listed, Role::ReadWrite, &mut self.warnings)?;
+        if edit.keys || current.is_none() {
+            commands = keys(directory, id, &entry.keys, Role::ReadWrite, &mut self.warnings)?;
         }
         let home_zone = self.home_zone(directory, entry);
         let kind = match current {
@@ -151,6 +149,10 @@ impl Plan {
                 }
                 commands.extend(settings(current, entry, edit, home_zone, added_again));
                 Kind::Changes
+            }
+            None if id == ranch_proto::ids::RESERVED_TENANT_ID => {
+                self.warnings.push(format!("tenant {id:?} cannot be added; its id is reserved"));
+                return Ok(());
             }
             None if commands.is_empty() => {
                 self.warnings.push(format!(
@@ -181,20 +183,6 @@ impl Plan {
         }
         zone.cloned().unwrap_or_default()
     }
-}
-
-/// Whether a tenants file has dropped a key, in this cluster or in one whose backup was restored.
-fn is_dropped(directory: &Directory, key: &FileKey) -> bool {
-    let Some(cluster) = &directory.cluster else { return false };
-    let is_withdrawn = |hash: KeyHash| directory.withdrawn_keys.contains_key(&hash.0[..]);
-    let was_dropped = match key {
-        FileKey::Hash(hash) => is_withdrawn(*hash),
-        FileKey::Plain(secret) => std::iter::once(&cluster.key_salt)
-            .chain(&cluster.other_salts)
-            .filter_map(|salt| <&[u8; 32]>::try_from(&salt[..]).ok())
-            .any(|salt| is_withdrawn(KeyHash::of(salt, secret.expose()))),
-    };
-    was_dropped && key.hash(directory).is_some_and(|hash| !directory.has_key(&hash))
 }
 
 /// Whether a tenant is disabled only because a file lacked its entry. Below cluster version 3 this
@@ -287,7 +275,7 @@ pub(super) fn key_marks(directory: &Directory, contents: &FileContents) -> Vec<C
 }
 
 /// Adds the keys that are missing, and removes those that earlier contents of the file have listed.
-/// A revoked key stays revoked, whatever the file says.
+/// [`super::refusals`] has held back the entries with other ended keys than revoked ones.
 fn keys(
     directory: &Directory,
     owner: &str,
@@ -299,10 +287,15 @@ fn keys(
         || if owner.is_empty() { "admin_key".to_owned() } else { format!("{owner:?}") };
     let mut commands = Vec::new();
     let mut listed = HashSet::<KeyHash>::new();
+    let is_revoked = |key: &FileKey| key.end(directory) == Some(Cause::Revoked);
     for key in keys {
         let hash = key.hash(directory).ok_or(TenantsFileError::NotBootstrapped)?;
         listed.insert(hash);
         match directory.key_by_hash(&hash) {
+            _ if is_revoked(key) => warnings.push(format!(
+                "the key given for {} was revoked and remains invalid; use another one",
+                owner_name()
+            )),
             None if matches!(key, FileKey::Hash(_)) => warnings.push(format!(
                 "the hash given for {} matches no key of this ranch and is ignored",
                 owner_name()
@@ -311,21 +304,16 @@ fn keys(
                 from_file: true,
                 ..key_record(hash, owner, role)
             })),
-            Some(current) if current.tenant != owner && !current.revoked => {
+            Some(current) if current.tenant != owner => {
                 return Err(TenantsFileError::KeyTaken { tenant: owner.to_owned() });
             }
-            Some(current) if current.revoked => warnings.push(format!(
-                "the key given for {} was revoked and remains invalid; use another one",
-                owner_name()
-            )),
             Some(current) if current.is_scoped() => warnings
                 .push(format!("the key given for {} has a scope, and keeps it", owner_name())),
             Some(_) => {}
         }
     }
     // An entry with only revoked keys is from before a rotation, and must not end the successor.
-    let is_revoked = |hash: &KeyHash| directory.key_by_hash(hash).is_some_and(|key| key.revoked);
-    if !listed.is_empty() && listed.iter().all(is_revoked) {
+    if !keys.is_empty() && keys.iter().all(is_revoked) {
         return Ok(commands);
     }
     let removed = directory.keys_of(owner).filter(|key| {
@@ -342,7 +330,7 @@ fn keys(
             ));
             continue;
         }
-        // The file must not add a restricted key again, because it would lose its restrictions.
+        // A restricted key ends for good, because it would return without its restrictions.
         let is_limited = key.expires_ms.is_some()
             || key.parent.is_some()
             || !key.is_manager()

@@ -26,10 +26,12 @@ const REREAD_DELAY: Duration = Duration::from_millis(700);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Wait after an error that the file has not caused.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Interval between attempts to write a file that could not be written.
+/// Interval between attempts to write a file that could not be written, or to apply refused edits.
 const REWRITE_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum waiting requests.
 const REQUESTS_MAX: usize = 8;
+/// Maximum rejected entries that the status names.
+const NAMED_MAX: usize = 3;
 
 type SyncResult = Result<Summary, TenantsFileError>;
 
@@ -142,7 +144,7 @@ impl<S: Shards> Follower<S> {
                 }
                 _ = poll.tick() => {
                     let is_due = self.last_read.elapsed() >= REWRITE_INTERVAL;
-                    let rewrite = self.synchronizer.is_behind() && is_due;
+                    let rewrite = self.synchronizer.is_unsettled() && is_due;
                     if !retry && !rewrite && stamp(&self.path) == self.stamp {
                         continue;
                     }
@@ -177,10 +179,7 @@ impl<S: Shards> Follower<S> {
 
     fn publish(&self, result: &SyncResult) {
         let error = match result {
-            Ok(summary) => summary
-                .rejected
-                .first()
-                .map(|entry| format!("an entry of the tenants file is rejected: {entry}")),
+            Ok(summary) => describe(&summary.rejected),
             // The file is not at fault, and is read again soon.
             Err(
                 TenantsFileError::Forward { .. }
@@ -194,6 +193,9 @@ impl<S: Shards> Follower<S> {
 
     /// Logs the result. Does not repeat errors and warnings.
     fn report(&mut self, result: SyncResult) -> SyncResult {
+        if result.as_ref().is_ok_and(|summary| summary.is_deferred) {
+            return result;
+        }
         self.publish(&result);
         let file = self.path.display();
         match &result {
@@ -229,6 +231,19 @@ impl<S: Shards> Follower<S> {
         }
         result
     }
+}
+
+/// The problem of a file with these rejected entries.
+fn describe(rejected: &[String]) -> Option<String> {
+    let (named, others) = rejected.split_at(rejected.len().min(NAMED_MAX));
+    let more = if others.is_empty() {
+        String::new()
+    } else {
+        format!(". The log has {} more", others.len())
+    };
+    (!named.is_empty()).then(|| {
+        format!("an entry of the tenants file is rejected: {}{more}", named.join(". Also, "))
+    })
 }
 
 /// Watches the directory of the file, because most editors replace the file.

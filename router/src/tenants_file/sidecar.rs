@@ -21,6 +21,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::TenantsFileError;
 use super::edits::States;
 use super::namesakes::DataDirs;
+use super::refusals::Waiting;
 
 /// Maximum wait for another router.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,6 +47,7 @@ pub(super) struct Sidecar {
     #[serde(skip_serializing_if = "Option::is_none")]
     entries: Option<BTreeMap<String, String>>,
     pub(super) data_dirs: DataDirs,
+    pub(super) waiting: Waiting,
 }
 
 impl Sidecar {
@@ -64,9 +66,10 @@ impl Sidecar {
 
     /// Whether both describe the same contents of the file.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
-        let Self { cluster, digest, writing, entries, data_dirs, epoch: _ } = self;
+        let Self { cluster, digest, writing, entries, data_dirs, waiting, epoch: _ } = self;
         (cluster, digest, writing, entries, data_dirs)
             == (&other.cluster, &other.digest, &other.writing, &other.entries, &other.data_dirs)
+            && *waiting == other.waiting
     }
 
     /// Whether a router has read or written the text with this digest.

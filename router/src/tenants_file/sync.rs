@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ranch_api::tenants_file::{Fault, FileContents, RejectedEntry, shapes, syntax};
+use ranch_api::tenants_file::{FileContents, RejectedEntry, shapes, syntax};
 use ranch_platform::atomic_file::{self, AtomicFile};
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
@@ -20,6 +20,7 @@ use super::edits::{
 };
 use super::namesakes::{self, DataDirs};
 use super::plan::{Change, Kind, key_marks, patch};
+use super::refusals::{self, Waiting};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
 use super::{Summary, TenantsFileError};
@@ -42,6 +43,7 @@ pub(super) enum Trigger {
 }
 
 /// A tenants file that is being followed.
+#[allow(clippy::struct_excessive_bools)] // they are independent
 pub(super) struct Synchronizer<S> {
     forward: Forward<S>,
     path: PathBuf,
@@ -55,6 +57,8 @@ pub(super) struct Synchronizer<S> {
     last_sidecar: Sidecar,
     /// The file lacks changes made through the API, because it cannot be written.
     is_behind: bool,
+    /// The file has edits that were refused.
+    has_refusals: bool,
 }
 
 /// The contents of the file at one moment.
@@ -67,6 +71,7 @@ struct ReadFile {
     states: States,
     edits: Edits,
     data_dirs: DataDirs,
+    waiting: Waiting,
 }
 
 impl ReadFile {
@@ -94,12 +99,13 @@ impl<S: Shards> Synchronizer<S> {
             generations,
             last_sidecar,
             is_behind: false,
+            has_refusals: false,
         }
     }
 
-    /// Whether the file lacks changes that could not be written into it.
-    pub(super) const fn is_behind(&self) -> bool {
-        self.is_behind
+    /// Whether the file lacks changes that could not be written into it, or has refused edits.
+    pub(super) const fn is_unsettled(&self) -> bool {
+        self.is_behind || self.has_refusals
     }
 
     /// Reads the file, and synchronises it with the directory.
@@ -125,42 +131,49 @@ impl<S: Shards> Synchronizer<S> {
             && text.windows(8).any(|part| part == b"\"active\"");
         let edited = is_unread || !sidecar.contents.matches_digest(&digest(&text));
         if edited && self.by_hand && trigger == Trigger::Changed {
-            return Ok(Summary::default());
+            return Ok(Summary { is_deferred: true, ..Summary::default() });
         }
         let mut contents =
             shapes::read(&text).map_err(|source| TenantsFileError::Contents { source })?;
-        if edited {
+        let (before, waiting) = (sidecar.contents.states(), &sidecar.contents.waiting);
+        let is_open = edited || waiting.has_refusals();
+        if is_open {
             // An edit that matches an outdated directory would count as applied.
             let current = self.forward.catch_up().await;
             current.map_err(|source| TenantsFileError::Forward { source })?;
         }
-        let read = {
-            let directory = self.forward.directory().read();
-            let before = sidecar.contents.states();
-            let mut data_dirs = sidecar.contents.data_dirs.clone();
+        let mut data_dirs = sidecar.contents.data_dirs.clone();
+        let (mut states, mut edits, mut refused) = {
+            let (directory, before) = (self.forward.directory().read(), before.as_ref());
             namesakes::reject(&directory, &mut contents, &mut data_dirs);
-            let states = listed_states(&directory, &contents, before.as_ref());
-            let edited =
-                edited || before.as_ref().is_some_and(|it| was_ignored(it, &states, &contents));
-            let edits = edited.then(|| edits(&directory, before.as_ref(), &states, changed_ms));
+            let mut states = listed_states(&directory, &contents, before);
+            let is_open = is_open || before.is_some_and(|it| was_ignored(it, &states, &contents));
+            let edits = is_open.then(|| edits(&directory, before, &states, changed_ms));
             let mut edits = edits.unwrap_or_default();
-            for entry in &contents.tenants {
-                let id = &entry.id;
-                let known = directory.tenants.get(id).filter(|it| !it.is_restoring());
-                let Some(known) = known.filter(|it| is_newly_restored(it)) else { continue };
-                let is_latest = latest(&directory, id).is_none_or(|it| states.get(id) == Some(it));
-                let is_due = is_latest && self.awaits_entry(&directory, &states, known);
-                if is_due || edits.by_id.contains_key(id) {
-                    after_restore(&directory, entry, edits.by_id.entry(id.clone()).or_default());
-                }
+            self.add_restored(&directory, &contents, &states, &mut edits);
+            if !edited {
+                waiting.drop_overtaken(&directory, &mut contents);
             }
-            ReadFile { text, changed_ms, edited, states, edits, data_dirs }
+            let refused = refusals::of_access(&directory, &contents, &edits, &states, waiting);
+            refusals::take_back(&directory, &refused, before, &mut states, &mut edits);
+            (states, edits, refused)
         };
+        let quotas = Box::pin(refusals::of_quotas(&self.forward, &contents, &edits)).await;
+        let waiting = {
+            let directory = self.forward.directory().read();
+            refusals::take_back(&directory, &quotas, before.as_ref(), &mut states, &mut edits);
+            refused.extend(quotas);
+            Waiting::new(&directory, &contents, &refused)
+        };
+        self.has_refusals = waiting.has_refusals();
+        let read = ReadFile { text, changed_ms, edited, states, edits, data_dirs, waiting };
         let mut summary = if read.edited || !read.edits.by_id.is_empty() {
             apply(&self.forward, &contents, &read.edits).await?
         } else {
             Summary { unchanged: contents.tenants.len(), ..Summary::default() }
         };
+        // Like a rejected entry, one with a refused edit is left to the operator.
+        contents.rejected.extend(refused);
         self.mark_keys(&contents).await?;
         summary.made = created;
         summary.warnings.extend(outdated(&read.edits.outdated));
@@ -170,6 +183,26 @@ impl<S: Shards> Synchronizer<S> {
         let rejected = contents.rejected.iter().map(|rejected| rejected.error.to_string());
         summary.rejected.extend(rejected);
         Ok(summary)
+    }
+
+    /// Adds the entries of restored tenants to the edits.
+    fn add_restored(
+        &self,
+        directory: &Directory,
+        contents: &FileContents,
+        states: &States,
+        edits: &mut Edits,
+    ) {
+        for entry in &contents.tenants {
+            let id = &entry.id;
+            let known = directory.tenants.get(id).filter(|it| !it.is_restoring());
+            let Some(known) = known.filter(|it| is_newly_restored(it)) else { continue };
+            let is_latest = latest(directory, id).is_none_or(|it| states.get(id) == Some(it));
+            let is_due = is_latest && self.awaits_entry(directory, states, known);
+            if is_due || edits.by_id.contains_key(id) {
+                after_restore(directory, entry, edits.by_id.entry(id.clone()).or_default());
+            }
+        }
     }
 
     /// Whether an entry has yet to be applied to a restored tenant, because the backup may lack its
@@ -254,7 +287,7 @@ impl<S: Shards> Synchronizer<S> {
         self.generations.retain(|id, _| states.contains_key(id));
         let cluster = cluster(&self.forward.directory().read());
         let mut contents = Sidecar::new(cluster, digest(&text), epoch, &states);
-        contents.data_dirs = read.data_dirs;
+        (contents.data_dirs, contents.waiting) = (read.data_dirs, read.waiting);
         self.last_sidecar = contents.clone();
         if !sidecar.contents.agrees_with(&contents)
             && let Err(error) = sidecar.store(contents)
@@ -286,13 +319,15 @@ impl<S: Shards> Synchronizer<S> {
     ) -> Result<States, TenantsFileError> {
         let mut contents =
             shapes::read(text).map_err(|source| TenantsFileError::Contents { source })?;
-        // The parser alone does not recognize namesakes.
+        // The parser alone does not recognize namesakes and refused edits.
         let ids: BTreeSet<&String> = rejected.iter().map(|entry| &entry.id).collect();
         contents.tenants.retain(|entry| !ids.contains(&entry.id));
-        contents.rejected = rejected.to_vec();
         let (states, entries) = {
             let directory = self.forward.directory().read();
-            let states = listed_states(&directory, &contents, Some(before));
+            let mut states = states(&directory, &contents, None);
+            states.retain(|id, _| !ids.contains(id));
+            let kept = before.iter().filter(|(id, _)| ids.contains(id));
+            states.extend(kept.map(|(id, state)| (id.clone(), state.clone())));
             let ids: BTreeSet<&String> = before.keys().chain(states.keys()).collect();
             let changed = ids.into_iter().filter(|id| before.get(*id) != states.get(*id));
             let entry = |id: &String| after_write_back(&directory, id, states.get(id));
@@ -333,14 +368,14 @@ fn latest<'a>(directory: &'a Directory, id: &str) -> Option<&'a FileState> {
     directory.file_entries.get(id)?.states.last()
 }
 
-/// As [`states`], but a namesake's entry does not list a removed tenant again.
+/// As [`states`], but a rejected entry does not list a removed tenant again.
 fn listed_states(
     directory: &Directory,
     contents: &FileContents,
     before: Option<&States>,
 ) -> States {
     let mut states = states(directory, contents, before);
-    for entry in contents.rejected.iter().filter(|it| it.error.fault == Fault::Namesake) {
+    for entry in &contents.rejected {
         if directory.tenants.get(&entry.id).is_some_and(|it| !it.enabled && it.disabled_by_file) {
             states.remove(&entry.id);
         }
@@ -348,10 +383,11 @@ fn listed_states(
     states
 }
 
-/// Whether a part of the file was ignored when it was last read: a namesake's entry, or home zones
+/// Whether a part of the file was ignored when it was last read: a rejected entry, or home zones
 /// before an upgrade.
 fn was_ignored(before: &States, now: &States, contents: &FileContents) -> bool {
     contents.tenants.iter().any(|it| namesakes::adds_keys(it) && !before.contains_key(&it.id))
+        || contents.rejected.iter().any(|it| before.get(&it.id) != now.get(&it.id))
         || now.iter().any(|(id, state)| {
             !state.home_zone.is_empty() && before.get(id).is_some_and(|it| it.home_zone.is_empty())
         })

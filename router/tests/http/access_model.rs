@@ -180,13 +180,16 @@ impl Model {
                 let named = named.map(|key| key["key_id"].as_str().unwrap().to_owned());
                 assert_eq!(named.collect::<BTreeSet<_>>(), self.end(key), "{response}");
             }
-            // An old copy of the file lists a revoked key.
+            // For a while, an old copy of the file lists a revoked key.
             (12, ..) => {
                 let directory = self.router.shards.directory().read().clone();
                 let mut revoked = directory.all_keys_of("eve").filter(|key| key.revoked);
                 let old = revoked.find_map(|old| self.all.iter().find(|it| it.id == old.key_id));
                 if let Some(old) = old.filter(|old| !old.is_grant) {
+                    let current = self.file.json().to_string();
                     self.list(&old.secret);
+                    self.admin("POST reload").await;
+                    self.file.rename_over(&current);
                 }
             }
             (choice, root, _) => {

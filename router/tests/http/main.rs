@@ -18,6 +18,7 @@ mod connections;
 mod console;
 mod costs;
 mod delta;
+mod ended_access;
 mod erasure;
 mod exclusions;
 mod expiry;

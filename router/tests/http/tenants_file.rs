@@ -272,7 +272,8 @@ async fn a_key_replaced_in_the_file_is_revoked() {
     router.client("second-key-of-new").get("/api/v2/select").await.is(200, "");
     place.write(&text);
     router.client(ADMIN).post("/api/v2/reload", "").await;
-    router.client("first-key-of-new").get("/api/v2/select").await.is(200, "");
+    router.client("first-key-of-new").get("/api/v2/select").await.is(401, "Unauthorized");
+    router.client("second-key-of-new").get("/api/v2/select").await.is(200, "");
 }
 
 #[tokio::test]
@@ -404,7 +405,7 @@ async fn an_entry_applies_to_a_tenant_that_is_restored_later() {
 }
 
 #[tokio::test]
-async fn after_a_restore_only_an_edit_adds_a_dropped_key() {
+async fn after_a_restore_no_file_adds_a_dropped_key() {
     const SALT: [u8; 32] = [77; 32];
     let keys = ["pmb-v1-dropped-key", "pmb-v1-restored-key", "pmb-v1-newer-key"];
     let hash = |key: &str| KeyHash::of(&SALT, key).0.to_vec();
@@ -441,8 +442,8 @@ async fn after_a_restore_only_an_edit_adds_a_dropped_key() {
         let entries = edited["tenants"].as_array_mut().unwrap();
         entries[0] = json!({"id": "eve", "api_key": keys[0]});
         place.write(&edited.to_string());
-        file.reload().await.unwrap();
-        assert_eq!(valid(), [true, false, false], "{listed}");
+        assert_eq!(file.reload().await.unwrap().rejected.len(), 1);
+        assert_eq!(valid(), expected, "{listed}");
     }
 }
 

@@ -399,6 +399,12 @@ impl Api {
         self.http.ask_json(&call).await
     }
 
+    /// Tells the ranch of keys that have ended.
+    pub(crate) async fn record_ends(&self, request: &RestoreTenant) -> Result<(), ClientError> {
+        let call = call(Method::POST, "restore/tenants", "recording ended keys");
+        self.http.ask_bytes(&call.with_body(request.encode_to_vec())).await.map(drop)
+    }
+
     /// Restores the scrolls of a chunk, without retries. `shared_paths` comes from the backup's
     /// records.
     pub(crate) async fn put(

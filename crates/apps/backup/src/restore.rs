@@ -229,6 +229,7 @@ impl Restore<'_> {
         // unfinished.
         let begun: Vec<_> =
             stream::iter(beginning).buffered(SMALL_TENANTS_AT_ONCE).try_collect().await?;
+        self.record_ends().await?;
         let (mut small, large): (Vec<_>, Vec<_>) = begun
             .into_iter()
             .partition(|(restore, _)| restore.tenant.exported.storage_bytes <= SMALL_BYTES);
@@ -276,9 +277,14 @@ impl Restore<'_> {
         let restore =
             TenantRestore { tenant, name, source_id, is_single: true, is_resumed: known.is_some() };
         let (restore, begun) = self.begin(restore).await?;
+        self.record_ends().await?;
         let done = self.fill(restore, begun, &bar).await?;
         bar.finish_and_clear();
         Ok(done)
+    }
+
+    async fn record_ends(&self) -> Result<(), BackupError> {
+        self.source.closed.record(self.api, &self.source.records.salts).await
     }
 
     fn empty_summary(&self) -> RestoreSummary {
@@ -424,7 +430,7 @@ impl Restore<'_> {
             withdrawn_keys: dropped.cloned().collect(),
             salts: records.salts.clone(),
             all_keys_or_none: is_single,
-            dead_shards: Vec::new(),
+            ..RestoreTenant::default()
         })
     }
 }

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 use ranch_proto::backup::purge_mark;
 use ranch_proto::child_key::revoke_forgotten;
-use ranch_proto::schema::KeyRecord;
+use ranch_proto::schema::revocation::Cause;
+use ranch_proto::schema::{KeyRecord, RestoreTenant, Revocation};
 
 use crate::api::Api;
 use crate::error::BackupError;
@@ -21,6 +22,9 @@ use crate::source::parse_time;
 use crate::take::Records;
 use crate::verify::BackupRecords;
 
+/// Maximum ended keys in one request, so that it fits into a log entry.
+const ENDS_AT_ONCE: usize = 2_000;
+
 /// The access that some records allow, and later ones do not.
 #[derive(Default)]
 pub struct Closed {
@@ -30,6 +34,37 @@ pub struct Closed {
     /// By tenant, the hashes of the keys that a tenants file has dropped and not listed again,
     /// even before the earlier records.
     pub dropped: HashMap<String, BTreeSet<Bytes>>,
+    /// The ended keys that a tenants file or an import may still have, whatever their tenants.
+    ends: BTreeMap<Bytes, Revocation>,
+}
+
+impl Closed {
+    fn add_end(&mut self, hash: &Bytes, cause: Cause, tenant: &str) {
+        let (id, tenant) = (hash.clone(), tenant.to_owned());
+        let end = Revocation { id, tenant, cause: cause.into(), ..<_>::default() };
+        self.ends.insert(hash.clone(), end);
+    }
+
+    /// Tells the cluster of the ended keys, so that no tenants file or import adds them.
+    pub async fn record(&self, api: &Api, salts: &[Bytes]) -> Result<(), BackupError> {
+        let ends: Vec<_> = self.ends.values().cloned().collect();
+        for some in ends.chunks(ENDS_AT_ONCE) {
+            let (ended_keys, salts) = (some.to_vec(), salts.to_vec());
+            match api.record_ends(&RestoreTenant { ended_keys, salts, ..<_>::default() }).await {
+                // Neither an older cluster version nor a full disk may prevent a restore or backup.
+                Err(error)
+                    if error.status().is_some_and(|it| matches!(it.as_u16(), 400 | 409 | 507)) =>
+                {
+                    api.console.notice(&format!(
+                        "{error}; an outdated tenants file or an import may add ended keys again"
+                    ));
+                    break;
+                }
+                recorded => recorded?,
+            }
+        }
+        Ok(())
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -42,7 +77,10 @@ enum State {
 /// What later backups say about the tenants and keys in earlier records.
 #[derive(Default)]
 struct Ends {
-    revoked: HashSet<Bytes>,
+    /// By hash, and whether a tenants file or an import may have the key.
+    revoked: HashMap<Bytes, bool>,
+    /// For each cluster, the keys of its purged tenants.
+    purged: HashMap<String, Vec<Bytes>>,
     withdrawn: HashMap<Bytes, u64>,
     /// For each cluster, its last [`BackupRecords::withdrawn_from`].
     dropped: HashMap<String, HashMap<Bytes, String>>,
@@ -66,12 +104,46 @@ impl Ends {
             };
             states.insert(id.clone(), state);
         }
-        // A copy of the hash does not keep the whole backup's records in memory.
-        let revoked = later.keys.values().flatten().filter(|key| key.revoked);
-        self.revoked.extend(revoked.map(|key| Bytes::copy_from_slice(&key.hash)));
+        self.add_keys(&later, cluster);
         let withdrawn = later.withdrawn_keys.into_iter();
         self.withdrawn.extend(withdrawn.map(|(id, ms)| (Bytes::copy_from_slice(&id), ms)));
-        self.dropped.insert(cluster.to_owned(), later.withdrawn_from);
+    }
+
+    /// Adds the ended keys in a cluster's backup.
+    fn add_keys(&mut self, records: &BackupRecords, cluster: &str) {
+        // A copy of the hash does not keep the whole backup's records in memory.
+        let copy = |hash: &Bytes| Bytes::copy_from_slice(hash);
+        let revoked = records.keys.values().flatten().filter(|key| key.revoked);
+        self.revoked.extend(revoked.map(|key| (copy(&key.hash), key.may_be_listed())));
+        let ended = |cause: Cause| {
+            let ends = records.ended_keys.iter().filter(move |end| end.cause() == cause);
+            ends.map(|end| Bytes::copy_from_slice(&end.id))
+        };
+        self.revoked.extend(ended(Cause::Revoked).map(|hash| (hash, true)));
+        self.purged.insert(cluster.to_owned(), ended(Cause::Purged).collect());
+        self.dropped.insert(cluster.to_owned(), records.withdrawn_from.clone());
+    }
+
+    /// Lists the ended keys that `records` do not restore as revoked. The gravest end counts.
+    fn list_ends(&self, records: &BackupRecords, closed: &mut Closed) {
+        let is_purged =
+            |id: &&String| self.states.values().any(|it| it.get(*id) == Some(&State::Purged));
+        let keys = |id: &String| records.keys.get(id).map_or(&[][..], Vec::as_slice);
+        // Below cluster version 11, a backup shows a purge only by the absence of its tenant.
+        let purged = records.tenants.keys().filter(is_purged).flat_map(keys);
+        let purged = purged.filter(|key| key.may_be_listed()).map(|key| &key.hash);
+        for hash in purged.chain(self.purged.values().flatten()) {
+            closed.add_end(hash, Cause::Purged, "");
+        }
+        for (hash, tenant) in self.dropped.values().flatten().filter(|(_, id)| !id.is_empty()) {
+            closed.add_end(hash, Cause::Dropped, tenant);
+        }
+        for (hash, _) in self.revoked.iter().filter(|(_, may_be_listed)| **may_be_listed) {
+            closed.add_end(hash, Cause::Revoked, "");
+        }
+        for key in records.tenants.keys().flat_map(keys).filter(|key| key.revoked) {
+            closed.ends.remove(&key.hash);
+        }
     }
 
     /// Ends the access in `records`. One cluster suffices to close a tenant, so that a forgotten
@@ -91,7 +163,7 @@ impl Ends {
         for (tenant, keys) in &mut records.keys {
             let were_revoked: Vec<_> = keys.iter().map(|key| key.revoked).collect();
             for key in &mut *keys {
-                key.revoked |= self.revoked.contains(&key.hash);
+                key.revoked |= self.revoked.contains_key(&key.hash);
             }
             revoke_forgotten(keys, |mark| self.withdrawn.get(mark).copied());
             let is_withdrawn = |key: &KeyRecord| self.withdrawn.contains_key(&key.hash);
@@ -104,9 +176,10 @@ impl Ends {
                     closed.dropped.entry(tenant.clone()).or_default().insert(key.hash.clone());
                 }
             }
-            // Omit these keys instead of revoking them, because a tenants file may list them again.
+            // Omit these keys instead of revoking them, because an operator may add them again.
             keys.retain(|key| key.revoked || !is_withdrawn(key));
         }
+        self.list_ends(records, &mut closed);
         closed
     }
 }
@@ -121,7 +194,7 @@ pub async fn apply_later(
     reopens_purged: bool,
 ) -> Result<Closed, BackupError> {
     let (mut ends, mut last) = (Ends::default(), Vec::new());
-    ends.dropped.insert(backup.manifest.cluster_id.clone(), records.withdrawn_from.clone());
+    ends.add_keys(records, &backup.manifest.cluster_id);
     for entry in index.catalog().into_iter().skip_while(|entry| entry.name != backup.name).skip(1) {
         let reading = async {
             let manifest = repository.read(&entry.name).await?.manifest;
@@ -177,8 +250,8 @@ pub async fn repeat_lost(
     let mut ends = Ends::default();
     ends.add(&live, saved, &last.cluster_id, true);
     let closed = ends.apply(&mut live, false);
-    // Routers apply the tenants file again after a recovery, which ends the other keys.
-    for KeyRecord { tenant, key_id, .. } in closed.keys.values().flatten().filter(|it| it.revoked) {
+    // This includes the keys that a tenants file has dropped, because the file may be outdated too.
+    for KeyRecord { tenant, key_id, .. } in closed.keys.values().flatten() {
         api.revoke(tenant, key_id).await?;
         api.console.notice(&format!("revoked key {key_id} of {tenant} again after a recovery"));
     }
@@ -186,7 +259,7 @@ pub async fn repeat_lost(
         api.disable(id).await?;
         api.console.notice(&format!("disabled tenant {id} again after a recovery"));
     }
-    Ok(())
+    closed.record(api, &live.salts).await
 }
 
 #[cfg(test)]
@@ -222,6 +295,27 @@ mod tests {
             ends.add(&earlier, ann_is("enabled"), "own", true);
             assert!(ends.apply(&mut earlier, false).dropped.is_empty());
         }
+    }
+
+    #[test]
+    fn ended_keys_are_listed_even_if_their_tenants_are_not_restored() {
+        let key = |hash: &'static str, revoked| KeyRecord {
+            hash: hash.into(),
+            revoked,
+            ..<_>::default()
+        };
+        let (mut ends, mut earlier, mut later) =
+            (Ends::default(), ann_is("enabled"), ann_is("absent"));
+        earlier.keys.insert("ann".into(), vec![key("a", false), key("restored", true)]);
+        later.keys.insert("bob".into(), vec![key("b", true)]);
+        later.withdrawn_from.insert("c".into(), "bob".into());
+        let purged = Revocation { id: "d".into(), cause: Cause::Purged.into(), ..<_>::default() };
+        later.ended_keys.push(purged);
+        ends.add_keys(&earlier, "own");
+        ends.add(&earlier, later, "own", true);
+        let closed = ends.apply(&mut earlier, false);
+        let causes: Vec<_> = closed.ends.values().map(Revocation::cause).collect();
+        assert_eq!(causes, [Cause::Purged, Cause::Revoked, Cause::Dropped, Cause::Purged]);
     }
 
     #[test]

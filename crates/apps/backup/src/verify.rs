@@ -8,8 +8,9 @@ use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
 use ranch_proto::backup;
+use ranch_proto::schema::revocation::Cause;
 use ranch_proto::schema::{
-    BackupScroll, KeyRecord, Record, RepositoryRecord, TenantRecord, record::Entity,
+    BackupScroll, KeyRecord, Record, RepositoryRecord, Revocation, TenantRecord, record::Entity,
 };
 
 use crate::compat;
@@ -101,6 +102,8 @@ pub struct BackupRecords {
     pub withdrawn_keys: HashMap<Bytes, u64>,
     /// The tenants of these keys, by hash. Empty for keys removed below cluster version 10.
     pub withdrawn_from: HashMap<Bytes, String>,
+    /// The keys that have ended in another way, and have no record in `keys` to say so.
+    pub ended_keys: Vec<Revocation>,
     /// Whether the operator had kept tenants from creating keys.
     pub forbids_child_keys: bool,
     /// Ids of the nodes that recoveries have removed.
@@ -141,6 +144,9 @@ impl BackupRecords {
                 }
                 Some(Entity::Key(key) | Entity::Grant(key)) => {
                     read.keys.entry(key.tenant.clone()).or_default().push(key);
+                }
+                Some(Entity::WithdrawnKey(key)) if key.cause() != Cause::Dropped => {
+                    read.ended_keys.push(key);
                 }
                 Some(Entity::WithdrawnKey(key)) => {
                     read.withdrawn_from.insert(key.id.clone(), key.tenant);

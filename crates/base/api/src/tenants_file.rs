@@ -6,6 +6,8 @@ pub mod shapes;
 pub mod syntax;
 
 use ranch_proto::api_key::{KeyHash, Secret};
+use ranch_proto::ended_keys::KeySource;
+use ranch_proto::schema::revocation::Cause;
 use ranch_proto::{Directory, hex};
 
 pub use shapes::{Fault, FileError, parse, parse_with, read};
@@ -56,8 +58,10 @@ pub struct FileContents {
     pub by_hand: bool,
     /// The file confirms that disabling most tenants is intended.
     pub confirmed: bool,
-    /// Entries that are ignored. Nothing changes for their tenants.
+    /// Entries that are ignored, unless they disable their tenants.
     pub rejected: Vec<RejectedEntry>,
+    /// The entries that deny access, including rejected ones.
+    pub disabling: Vec<FileTenant>,
     /// Likely mistakes that have no effect.
     pub warnings: Vec<String>,
 }
@@ -87,6 +91,19 @@ impl FileKey {
             Self::Plain(secret) => directory.hash_key(secret.expose()),
             Self::Hash(hash) => Some(*hash),
         }
+    }
+
+    /// All hashes under which this cluster may have a record of the key.
+    pub fn hashes(&self, directory: &Directory) -> Vec<KeyHash> {
+        match self {
+            Self::Plain(secret) => directory.hashes_of(secret.expose()),
+            Self::Hash(hash) => vec![*hash],
+        }
+    }
+
+    /// Why no file may give access to this key any more.
+    pub fn end(&self, directory: &Directory) -> Option<Cause> {
+        directory.check_return(&self.hashes(directory), KeySource::Listing).err()
     }
 
     /// The key as the file contains it.

@@ -115,7 +115,8 @@ impl ApiError {
                 (S::UNPROCESSABLE_ENTITY, "idempotency-key", Some("Idempotency-Key"))
             }
             Self::TenantTaken { .. } => (S::CONFLICT, "tenant-taken", Some("tenant_id")),
-            Self::KeyTaken => (S::CONFLICT, "key-taken", Some("key")),
+            Self::KeyTaken | Self::KeyEnded => (S::CONFLICT, "key-taken", Some("key")),
+            Self::HistoryUnknown => (S::SERVICE_UNAVAILABLE, "unavailable", None),
             Self::NoKey | Self::NoAdminKey => (S::NOT_FOUND, "no-key", Some("key_id")),
             Self::ChildKey(error) => child_key_row(*error),
             Self::NoTenantsFile => (S::CONFLICT, "no-tenants-file", None),

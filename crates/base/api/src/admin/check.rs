@@ -222,7 +222,7 @@ checks! {
         "node_drained",
         "when its maintenance is over, run `ranch node undrain NAME`",
     );
-    TENANTS_FILE = warning("tenants_file", "correct the file; the router then reads it again");
+    TENANTS_FILE = problem("tenants_file", "correct the file; the router then reads it again");
     NOTIFICATION_FAILED = problem(
         "notification_failed",
         "repair the webhook, or set another with `ranch notify WEBHOOK`; routers keep trying",

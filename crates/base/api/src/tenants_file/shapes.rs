@@ -107,6 +107,39 @@ pub enum Fault {
          first add the entry's key with `ranch tenant key add ID --tenant-key KEY`"
     )]
     Namesake,
+    /// The key was revoked. Only a router can tell, as with the following six.
+    #[error("its key was revoked and stays invalid; list a current key, or a new one")]
+    RevokedKey,
+    /// An earlier edit has replaced or removed the key.
+    #[error(
+        "its key was replaced or removed earlier and stays invalid; list a current key, or a new \
+         one. Only `ranch tenant key add {id} --tenant-key KEY` makes the old key valid again"
+    )]
+    DroppedKey { id: String },
+    /// The key has ended with its tenant.
+    #[error("its key belonged to a purged tenant; remove the entry, or give it a new key")]
+    PurgedKey,
+    /// A restore has brought the tenant back after its purge.
+    #[error(
+        "this tenant was purged, and is back from a backup; remove the entry, or enable the tenant \
+         with `ranch tenant restore {id}`"
+    )]
+    PurgedTenant { id: String },
+    /// The tenant is being purged.
+    #[error("this tenant is being purged; remove the entry, or give it a new key")]
+    Purging,
+    /// The quota would cost the tenant earlier versions.
+    #[error(
+        "its quota has no room for the tenant's earlier versions, and waits until it has; raise \
+         it, or drop them with `ranch tenant quota {id} MB --force`"
+    )]
+    QuotaTooLow { id: String },
+    /// The tenant's shard has not answered.
+    #[error(
+        "its quota waits until the size of the tenant's history can be read; `ranch tenant quota \
+         {id} MB --force` sets it now, and may drop earlier versions"
+    )]
+    QuotaUnchecked { id: String },
     /// Another tenant has the same key.
     #[error("another tenant has the same key; give it its own")]
     KeyTwice,
@@ -247,6 +280,9 @@ impl Reader<'_> {
     /// if the id is taken.
     fn add(&mut self, tenant: FileTenant, may_join: bool, at: &str) -> Result<bool, FileError> {
         self.claim_keys(&tenant.keys, &tenant.id, at)?;
+        if tenant.enabled == Some(false) {
+            self.contents.disabling.push(tenant.clone());
+        }
         let tenants = &mut self.contents.tenants;
         let position = *self.positions.entry(tenant.id.clone()).or_insert(tenants.len());
         let Some(known) = tenants.get_mut(position) else {
@@ -382,7 +418,7 @@ impl Reader<'_> {
             }
             Some(_) => {}
         }
-        Ok(enabled.or(active.as_bool()))
+        Ok(enabled.into_iter().chain(active.as_bool()).min())
     }
 
     fn claim_keys(&mut self, keys: &[FileKey], id: &str, at: &str) -> Result<(), FileError> {

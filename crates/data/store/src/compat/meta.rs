@@ -68,6 +68,9 @@ fn as_understood(mut action: Action, lacks: impl Fn(Feature) -> bool) -> Result<
             }
         }
         Action::RestoreTenant(restore) => {
+            if lacks(Feature::EndedKeys) {
+                restore.ended_keys.clear();
+            }
             if lacks(Feature::ChildKeys) {
                 restore.child_keys.clear();
                 restore.keys.iter_mut().for_each(|key| key.manages_keys = None);

@@ -95,6 +95,7 @@ pub(super) fn plan(
     }
     let today = |command| plan_command(directory, ring, command, stamp_ms);
     let mut plan = compat::meta::plan(directory, command, stamp_ms, today)?;
+    plan.records.extend(tenants::after_enabling(directory, &plan.records));
     plan.records.extend(backups::after_access_change(directory, &plan.records, stamp_ms));
     Ok(plan)
 }
@@ -105,6 +106,11 @@ fn plan_command(
     command: Action,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
+    if let Action::RestoreTenant(request) = &command
+        && !request.ended_keys.is_empty()
+    {
+        return restore::record_ends(directory, request, stamp_ms);
+    }
     if let Action::AddTenant(_)
     | Action::RestoreTenant(_)
     | Action::MoveTenant(_)

@@ -1,8 +1,12 @@
 //! R16: revoked keys and certificates do not return, and one admin key always remains.
 
+use ranch_proto::api_key::KeyHash;
+use ranch_proto::ended_keys::KeySource;
+use ranch_proto::schema::patch_tenant::Field;
+use ranch_proto::schema::revocation::Cause;
 use ranch_proto::schema::{
-    KeyRecord, MetaStatus, Recover, RestoreTenant, RestoredFrom, Role, TenantRecord,
-    meta_command::Action,
+    FinishRestore, KeyRecord, MetaStatus, PatchTenant, Recover, RestoreTenant, RestoredFrom,
+    Revocation, Role, TenantRecord, meta_command::Action,
 };
 use ranch_proto::versions::Feature;
 
@@ -57,7 +61,7 @@ fn a_restore_brings_back_no_revoked_key() {
     }
     assert_eq!(meta.refused(add("ann", vec![key(3, "ann", "k")])).0, MetaStatus::MetaExists);
 
-    // A tenants file may list its key again.
+    // An operator may add a dropped key again.
     meta.accepted(add("will", vec![key(4, "will", "withdrawn")]));
     meta.purge("will");
     meta.accepted(restore("will"));
@@ -78,6 +82,49 @@ fn a_dropped_key_names_its_tenant_and_is_restored_as_dropped_from_cluster_versio
         let owners: Vec<_> = directory.withdrawn_keys.values().map(|it| &*it.tenant).collect();
         assert_eq!(owners, expected);
     }
+}
+
+#[test]
+fn a_purged_key_returns_only_with_its_tenant_from_cluster_version_11_on() {
+    for (version, is_recorded) in [(10, false), (11, true)] {
+        let mut meta = after_purge(version);
+        let is_ended = |meta: &Meta| {
+            let hash = KeyHash([2; 32]);
+            meta.directory().check_return(&[hash], KeySource::Listing).is_err()
+        };
+        assert_eq!(is_ended(&meta), is_recorded);
+        // The restored tenant is disabled, and no tenants file may enable it.
+        meta.accepted(restore("will"));
+        let generation = meta.directory().tenants["will"].generation;
+        meta.accepted(Action::FinishRestore(FinishRestore { id: "will".into(), generation }));
+        assert_eq!(valid(&meta, "will"), ["kept"]);
+        assert_eq!(meta.directory().purged_keys_of("will").count(), usize::from(is_recorded));
+        let values = Some(TenantRecord { enabled: true, ..TenantRecord::default() });
+        let fields = vec![Field::Enabled.into()];
+        meta.accepted(Action::PatchTenant(PatchTenant { id: "will".into(), fields, values }));
+        assert!(!is_ended(&meta));
+    }
+}
+
+#[test]
+fn ended_keys_of_a_backup_end_no_working_key_and_cannot_be_added() {
+    let mut meta = cluster(Feature::EndedKeys.since());
+    meta.accepted(add("will", vec![key(2, "will", "kept")]));
+    let end = |(hash, cause): (u8, Cause)| Revocation {
+        id: vec![hash; 32].into(),
+        cause: cause.into(),
+        ..<_>::default()
+    };
+    let ends = [(2, Cause::Revoked), (3, Cause::Revoked), (4, Cause::Dropped)];
+    let request = RestoreTenant { ended_keys: ends.map(end).into(), ..<_>::default() };
+    assert_eq!(meta.run(Action::RestoreTenant(request)).status(), MetaStatus::MetaOk);
+    meta.reopen();
+    let listed = KeyRecord { from_file: true, ..key(4, "will", "dropped") };
+    for refused in [key(3, "will", "revoked"), listed] {
+        assert_eq!(meta.refused(Action::AddKey(refused)).0, MetaStatus::MetaExists);
+    }
+    meta.accepted(Action::AddKey(key(4, "will", "dropped")));
+    assert_eq!(valid(&meta, "will"), ["dropped", "kept"]);
 }
 
 /// R12: replicas of the previous release must have the same rows.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::ProfileName;
 use ranch_api::keys::ScopeRule;
+use ranch_platform::plural::counted;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{self, PatchTenant, TenantRecord, meta_command::Action};
 use serde::Deserialize;
@@ -13,7 +14,7 @@ use utoipa::ToSchema;
 use super::input::{self, PatchField};
 use super::{State, TENANT_ID, check_home_zone, propose_for_tenant, purge, show, status};
 use crate::describe::{Description, FLAG, Parameter, json, query};
-use crate::forwarding::tenant_records::history_at_risk;
+use crate::forwarding::tenant_records::{QuotaRisk, check_quota};
 use crate::forwarding::{ApiError, Call};
 use crate::http::response::{self, Response};
 use crate::notes::exclusions;
@@ -62,12 +63,19 @@ pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, 
     };
     if !call.query.flag("force")?
         && let Some(quota) = quota
-        && let Some(risk) = history_at_risk(&call.app.forward, id, quota).await
+        && let Err(risk) = check_quota(&call.app.forward, id, quota).await
     {
-        let reason = format!(
-            "{risk}, so nothing was changed: check the number, or add --force (force=true)"
-        );
-        action = Err(ApiError::NotNow { reason });
+        action = Err(match risk {
+            QuotaRisk::Unknown => ApiError::HistoryUnknown,
+            QuotaRisk::Drops { bytes } => ApiError::NotNow {
+                reason: format!(
+                    "this quota has no room for {} of earlier versions, which the next write of \
+                     tenant {id} would drop, so nothing was changed: check the number, or add \
+                     --force (force=true)",
+                    counted(bytes, "byte")
+                ),
+            },
+        });
     }
     let tenant = propose_for_tenant(call, action, "change tenant", id).await?;
     let keys = call.app.directory().read().keys_of(id).count();

@@ -17,17 +17,18 @@ use ranch_proto::Command;
 use ranch_proto::backup;
 use ranch_proto::hex;
 use ranch_proto::schema::{
-    BackupScroll, FinishRestore, Op, OpStatus, RestoreTenant, Restored, RestoredTotals, Role,
-    TenantRecord, Usage, meta_command::Action, op,
+    BackupScroll, FinishRestore, MetaStatus, Op, OpStatus, RestoreTenant, Restored, RestoredTotals,
+    Role, TenantRecord, Usage, meta_command::Action, op,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
+use ranch_proto::versions::Feature;
 
 use super::list::{PAGING, Page};
 use super::{TENANT_ID, input, keys, propose, propose_for_tenant, status};
-use crate::describe::{BINARY_BODY, Description, FLAG, Parameter, json, query};
+use crate::describe::{BINARY_BODY, Description, FLAG, Parameter, json, query, reply};
 use crate::forwarding::forward::TenantLocation;
 use crate::forwarding::{ApiError, Call};
-use crate::front::admin::change::Change;
+use crate::front::admin::change::{Change, change_directory};
 use crate::http::date;
 use crate::http::response::{self, Response};
 
@@ -67,6 +68,9 @@ pub async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
     let malformed = |reason: &str| ApiError::Refused { reason: reason.to_owned() };
     let request = RestoreTenant::decode(body)
         .map_err(|_| malformed("the body is not a tenant from a backup"))?;
+    if !request.ended_keys.is_empty() {
+        return record_ends(call, request).await;
+    }
     let tenant = request.tenant.as_ref().ok_or_else(|| malformed("the body has no tenant id"))?;
     let id = tenant.id.clone();
     // A home zone need not exist: its nodes may join later, and the status reports it until then.
@@ -80,6 +84,20 @@ pub async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
         tenant_id: id,
     };
     Ok(response::json(StatusCode::CREATED, &response))
+}
+
+/// Records the keys that backups show as ended.
+async fn record_ends(call: &Call<'_>, request: RestoreTenant) -> Result<Response, ApiError> {
+    if !call.app.directory().read().allows(Feature::EndedKeys) {
+        let reason = format!("this needs cluster version {}", Feature::EndedKeys.since());
+        return Err(ApiError::NotNow { reason });
+    }
+    let change = Action::RestoreTenant(request).into();
+    let result = change_directory(call, change, "record ended keys", "").await?;
+    match result.status() {
+        MetaStatus::MetaOk => Ok(response::empty(StatusCode::NO_CONTENT)),
+        _ => Err(ApiError::NotNow { reason: result.reason }),
+    }
 }
 
 /// A tenant that is being restored.
@@ -246,7 +264,10 @@ pub const LIST: Description = Description::new(
 pub const BEGIN: Description = Description::new(
     "Start to restore a tenant with its keys",
     &[],
-    &[json::<BeginRestoreResponse>(201, "Started.")],
+    &[
+        json::<BeginRestoreResponse>(201, "Started."),
+        reply(204, &[], "The body had ended keys, which are recorded."),
+    ],
 )
 .with_body(BINARY_BODY);
 

@@ -129,6 +129,8 @@ impl Administrator {
             Change::Enable => Call::post(format!("{path}/restore"), "enabling a tenant"),
             Change::Disable => Call::delete(path, "disabling a tenant"),
             Change::SetQuota { mb } => Call::new(Method::PATCH, path, "setting a quota".to_owned())
+                // Otherwise the change also needs the tenant's shard.
+                .with("force", true)
                 .with_json(&json!({ "quota_mb": mb })),
             Change::AddKey { label } => {
                 let key = json!({ "role": "rw", "label": label });

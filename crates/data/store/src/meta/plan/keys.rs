@@ -1,16 +1,18 @@
 //! API keys: adding and revoking them.
 //!
-//! A revoked key stays revoked, also after its tenant is purged, and whatever a tenants file or a
-//! backup says. The last admin key cannot be revoked.
+//! [`ranch_proto::ended_keys`] decides whether a key may return. The last admin key cannot be
+//! revoked.
 
 use std::collections::HashSet;
 
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::directory::Directory;
+use ranch_proto::ended_keys::KeySource;
 use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{
     KeyRecord, Record, RemoveKey, ReplaceKey, Revocation, Role, record::Entity,
 };
+use ranch_proto::versions::Feature;
 
 use super::tenants::find_usable;
 use super::{Plan, Refusal, child_keys, grants, put};
@@ -26,6 +28,14 @@ pub(super) fn add_key(
     }
     if let Some(plan) = add_holders(directory, &key) {
         return Ok(plan);
+    }
+    // The router has asked too, but another one may have ended the key since.
+    if key.from_file
+        && directory.allows(Feature::EndedKeys)
+        && let Some(hash) = KeyHash::from_slice(&key.hash)
+        && directory.check_return(&[hash], KeySource::Listing).is_err()
+    {
+        return Err(Refusal::exists(Code::KeyHashTaken(())));
     }
     let owner = key.tenant.clone();
     let keys = new_keys(directory, &owner, vec![key], stamp_ms)?;
@@ -136,8 +146,8 @@ pub(crate) fn find_key<'a>(
     found.ok_or_else(|| Refusal::not_found(Code::NoKey(id.to_owned())))
 }
 
-/// Revokes a key by its public name, and its descendants. These stay revoked even if a tenants file
-/// lists the key again.
+/// Revokes a key by its public name, and its descendants. These stay revoked even if an operator
+/// adds the key again.
 pub(super) fn remove_key(
     directory: &Directory,
     remove: &RemoveKey,
@@ -172,7 +182,8 @@ pub(crate) fn revoke(
     record.removed = true;
     let mut plan = Plan::single(record);
     let tenant = if directory.records_ended_access() { key.tenant.clone() } else { String::new() };
-    let withdrawn = Revocation { id: key.hash.clone(), revoked_ms: stamp_ms, tenant };
+    let withdrawn =
+        Revocation { id: key.hash.clone(), revoked_ms: stamp_ms, tenant, ..<_>::default() };
     plan.records.push(put(Entity::WithdrawnKey(withdrawn)));
     Ok(plan)
 }
@@ -193,7 +204,8 @@ pub(super) fn new_keys(
     let mut records = Vec::with_capacity(keys.len());
     for key in keys {
         let hash = check_key(&key, owner)?;
-        if directory.has_key(&hash) || !hashes.insert(hash) {
+        let has_ended = directory.check_return(&[hash], KeySource::Operator).is_err();
+        if has_ended || directory.has_key(&hash) || !hashes.insert(hash) {
             return Err(Refusal::exists(Code::KeyHashTaken(())));
         }
         if !names.insert(key.key_id.clone()) {

@@ -10,7 +10,9 @@ use ranch_placement::ShardRing;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::child_key::revoke_forgotten;
 use ranch_proto::directory::Directory;
+use ranch_proto::ended_keys::KeySource;
 use ranch_proto::schema::meta_refusal::{Code, TenantKey};
+use ranch_proto::schema::revocation::Cause;
 use ranch_proto::schema::{
     ClusterRecord, FinishRestore, KeyRecord, MetaStatus, Record, RemoveKey, RestoreTenant,
     RestoredFrom, Revocation, TenantRecord, record::Entity,
@@ -124,9 +126,38 @@ fn withdrawals(directory: &Directory, owner: &str, hashes: &[Bytes], stamp_ms: u
         KeyHash::from_slice(id).is_some_and(|hash| !directory.has_key(&hash))
             && !directory.withdrawn_keys.contains_key(&id[..])
     };
-    let withdrawal =
-        |id: &Bytes| Revocation { id: id.clone(), revoked_ms: stamp_ms, tenant: owner.to_owned() };
+    let withdrawal = |id: &Bytes| Revocation {
+        id: id.clone(),
+        revoked_ms: stamp_ms,
+        tenant: owner.to_owned(),
+        ..<_>::default()
+    };
     hashes.iter().filter(is_unknown).map(withdrawal).map(Entity::WithdrawnKey).map(put).collect()
+}
+
+/// Records the ended keys that only backups know. It ends no key that works.
+pub(super) fn record_ends(
+    directory: &Directory,
+    request: &RestoreTenant,
+    stamp_ms: u64,
+) -> Result<Plan, Refusal> {
+    let Some(cluster) = &directory.cluster else { return Ok(Plan::default()) };
+    let is_closed = |key: &KeyRecord| {
+        !key.revoked && directory.tenants.get(&key.tenant).is_some_and(|it| !it.enabled)
+    };
+    let is_new = |end: &&Revocation| {
+        let Some(hash) = KeyHash::from_slice(&end.id) else { return false };
+        let key = directory.key_by_hash(&hash);
+        key.is_none_or(|key| end.cause() == Cause::Purged && is_closed(key))
+            && !directory.withdrawn_keys.contains_key(&end.id[..])
+    };
+    let stamped = |end: &Revocation| Revocation { revoked_ms: stamp_ms, ..end.clone() };
+    let ends = request.ended_keys.iter().filter(is_new).map(stamped);
+    let mut records: Vec<Record> = ends.map(Entity::WithdrawnKey).map(put).collect();
+    if !records.is_empty() {
+        records.extend(with_salts(cluster, &request.salts)?.map(Entity::Cluster).map(put));
+    }
+    Ok(Plan { records, answer: None })
 }
 
 fn check_same_backup(known: &TenantRecord, from: &RestoredFrom) -> Result<(), Refusal> {
@@ -163,9 +194,8 @@ fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Re
     let mut hashes = HashSet::new();
     for key in keys {
         let hash = check_key(key, owner)?;
-        let is_revoked = directory.key_by_hash(&hash).is_some_and(|known| known.revoked)
-            || directory.withdrawn_keys.contains_key(&key.hash[..]);
-        if is_revoked && directory.has_revocations() {
+        let has_ended = directory.check_return(&[hash], KeySource::Backup).is_err();
+        if has_ended && directory.has_revocations() {
             continue;
         }
         if directory.has_key(&hash) || !hashes.insert(hash) {

@@ -9,10 +9,12 @@ use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, is_tenant_id};
 use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::patch_tenant::Field;
+use ranch_proto::schema::revocation::Cause;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, Record, Revocation, TenantPurged, TenantRecord,
     record::Entity,
 };
+use ranch_proto::versions::Feature;
 
 use super::keys::new_keys;
 use super::{Plan, Refusal, grants, put};
@@ -146,7 +148,28 @@ pub(super) fn purge(directory: &Directory, id: &str, stamp_ms: u64) -> Result<Pl
         let mark = Revocation { id: purge_mark(known), revoked_ms: stamp_ms, ..<_>::default() };
         plan.records.push(put(Entity::WithdrawnKey(mark)));
     }
+    if directory.allows(Feature::EndedKeys) {
+        let keys = directory.keys_of(id).filter(|key| key.may_be_listed());
+        let end = |key: &KeyRecord| Revocation {
+            id: key.hash.clone(),
+            revoked_ms: stamp_ms,
+            cause: Cause::Purged.into(),
+            ..<_>::default()
+        };
+        plan.records.extend(keys.map(end).map(Entity::WithdrawnKey).map(put));
+    }
     Ok(plan)
+}
+
+/// Forgets the purge of the restored tenants that `records` enable.
+pub(super) fn after_enabling(directory: &Directory, records: &[Record]) -> Vec<Record> {
+    let enabled = records.iter().filter_map(|record| match &record.entity {
+        Some(Entity::Tenant(new)) if new.enabled => directory.tenants.get(&new.id),
+        _ => None,
+    });
+    let hashes = enabled.filter(|it| !it.enabled).flat_map(|it| directory.purged_keys_of(&it.id));
+    let ends = hashes.filter_map(|hash| directory.withdrawn_keys.get(&hash.0[..]).cloned());
+    ends.map(|end| Record { entity: Some(Entity::WithdrawnKey(end)), removed: true }).collect()
 }
 
 /// Removes a tenant whose shard has deleted its rows: first its keys, then its record. Revoked
