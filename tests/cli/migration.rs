@@ -73,6 +73,56 @@ async fn an_installation_can_be_imported_repeatedly() {
 }
 
 #[tokio::test]
+async fn a_repeated_import_brings_back_nothing_that_has_ended() {
+    let ranch = empty(1, 2).await;
+    let (dir, backups) = (ranch.dir().join("sq"), ranch.dir().join("backups"));
+    let (sq, backups) = (dir.to_str().unwrap(), backups.to_str().unwrap());
+    save(&dir, "tenants.json", json!([{"id": "ann", "api_key": ANN_KEY}]).to_string());
+    save(&dir, "ann/index.phext", "kept\u{17}a password");
+    save(&dir, "ann/diary.phext", "a secret");
+    stdout(&as_admin(&ranch, ["import", sq]).await);
+    let places = [("index", "1.1.1/1.1.1/1.1.2"), ("diary", "1.1.1/1.1.1/1.1.1")];
+    for (phext, at) in places {
+        stdout(&cli(&ranch, ANN_KEY, ["delete", at, "--phext", phext]).await);
+        stdout(&cli(&ranch, ANN_KEY, ["history", at, "--erase", "--phext", phext]).await);
+    }
+    let read = async |phext: &str, at: &str| {
+        ranch.client(Some(ANN_KEY)).select(phext, at).await.unwrap().text()
+    };
+    let assert_erased = async || {
+        for (phext, at) in places {
+            assert_eq!(read(phext, at).await, "", "an erased text has returned");
+        }
+    };
+
+    // What an earlier import has not reached still arrives.
+    save(&dir, "ann/later.phext", "hay");
+    let again = as_admin(&ranch, ["import", sq]).await;
+    assert_erased().await;
+    assert_contains(&refusal(&again), &["has been deleted"]);
+    assert_eq!(read("later", "1.1.1/1.1.1/1.1.1").await, "hay");
+
+    stdout(&as_admin(&ranch, ["backup", backups]).await);
+    stdout(&as_admin(&ranch, ["tenant", "purge", "ann", "--yes"]).await);
+    stdout(&as_admin(&ranch, ["backup", backups]).await);
+    // A new cluster learns of the purge from a backup that lacks the tenant.
+    let other = empty(1, 2).await;
+    stdout(&as_admin(&other, ["restore", backups]).await);
+    for cluster in [&ranch, &other] {
+        assert_contains(&refusal(&as_admin(cluster, ["import", sq]).await), &["--into ann=ann"]);
+    }
+    assert!(stdout(&as_admin(&other, ["import", sq, "--into=ann"]).await).starts_with("ann\t"));
+    assert_eq!(other.client(Some(ANN_KEY)).get("/api/v2/toc").await.unwrap().status, 401);
+
+    // A restored tenant has no record of its deletions.
+    stdout(&as_admin(&ranch, ["restore", backups, "--tenant", "ann"]).await);
+    assert_contains(&refusal(&as_admin(&ranch, ["import", sq]).await), &["--add-missing"]);
+    assert_erased().await;
+    stdout(&as_admin(&ranch, ["import", sq, "--add-missing"]).await);
+    assert_eq!(read("diary", "1.1.1/1.1.1/1.1.1").await, "a secret");
+}
+
+#[tokio::test]
 async fn customers_of_two_hosts_stay_apart() {
     let ranch = empty(1, 2).await;
     let import = async |dir: &str, more: &[&str]| {

@@ -7,6 +7,7 @@
 //! are reported, or deleted with `--replace`. A dry run takes the same steps without writing.
 
 mod chain;
+mod deletions;
 mod exported;
 mod filter;
 mod find;
@@ -119,6 +120,10 @@ struct Policy {
     /// Let --replace delete the scrolls of a phext whose files are empty.
     #[arg(long, requires = "replace")]
     allow_empty: bool,
+    /// Store a migrated customer's missing scrolls even if the ranch no longer knows whether the
+    /// customer has deleted them. This can bring back erased texts.
+    #[arg(long, conflicts_with_all = ["update", "replace"])]
+    add_missing: bool,
     /// Show what would be stored, changed and deleted, without changing anything.
     #[arg(long)]
     dry_run: bool,

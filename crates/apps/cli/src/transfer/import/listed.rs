@@ -1,10 +1,10 @@
 //! The scrolls that the ranch has before an import. Their hashes show which files need no transfer.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use ranch_api::list::{Entry, EntryPage};
 use ranch_http_client::ClientError;
-use ranch_http_client::api::{Metadata, PAGE, Page, PhextClient, SMALL_BYTES, Transfers};
+use ranch_http_client::api::{Metadata, PAGE, Page, SMALL_BYTES, Transfers};
 use ranch_proto::phext::DEFAULT_PHEXT;
 use ranch_proto::{Coordinate, Pattern};
 
@@ -23,8 +23,6 @@ pub struct Listed {
     is_complete: bool,
     /// The coordinates of the large scrolls, by their hashes.
     large: HashMap<String, String>,
-    /// The coordinates of the scrolls that must stay deleted.
-    deleted: HashSet<String>,
 }
 
 impl Listed {
@@ -63,23 +61,6 @@ impl Listed {
             (listed.is_complete, after) = (next.is_none(), next);
         }
         Ok(listed)
-    }
-
-    /// Adds the deletions that the history has, so that the import does not undo them.
-    pub async fn add_deleted(&mut self, client: &PhextClient) -> Result<(), ClientError> {
-        let mut after = None;
-        loop {
-            let EntryPage { results, next } = client.deleted_entries(after.as_deref()).await?;
-            self.deleted.extend(results.into_iter().map(|entry| entry.coordinate));
-            if next.is_none() {
-                return Ok(());
-            }
-            after = next;
-        }
-    }
-
-    pub fn is_deleted(&self, phext: &str, at: &Coordinate) -> bool {
-        !self.deleted.is_empty() && phext == self.phext && self.deleted.contains(&at.to_string())
     }
 
     /// The version that was listed at an address.

@@ -4,7 +4,8 @@
 //! An interrupted import can be repeated: an existing tenant keeps its settings, a phext whose
 //! checksum is the same is skipped, and a scroll that has been changed since is kept unless
 //! `--update` or `--replace` is given. Likewise, what a migrated customer has deleted stays
-//! deleted while the history has it. A disabled or full tenant is reported, and stops no other.
+//! deleted, and a key that has ended stays invalid. A disabled or full tenant is reported, and
+//! stops no other.
 //!
 //! `--replace` deletes a scroll only if the files were read completely, are not empty, and all
 //! their scrolls were stored.
@@ -22,6 +23,7 @@ use ranch_proto::api_key::{CHOSEN_KEY_MIN, Secret};
 use ranch_proto::phext::{DEFAULT_PHEXT, checksum_hex};
 use ranch_terminal::{notice, text};
 
+use super::deletions::Deletions;
 use super::folder::FolderFile;
 use super::installation::{Installation, TenantData};
 use super::listed::Listed;
@@ -50,6 +52,8 @@ pub struct Migration<'a> {
     report: &'a mut Report,
     /// Present if `--update` or `--replace` imports a folder into the scrolls that it came from.
     exported: Option<Record>,
+    /// What the current tenant has deleted, once a file needs that.
+    deletions: Option<Deletions>,
     /// As in [`Transfers`].
     file_max_bytes: u64,
 }
@@ -78,7 +82,7 @@ impl<'a> Migration<'a> {
         policy: Policy,
         report: &'a mut Report,
     ) -> Self {
-        Self { http, in_flight, policy, report, exported: None, file_max_bytes: 0 }
+        Self { http, in_flight, policy, report, exported: None, deletions: None, file_max_bytes: 0 }
     }
 
     /// Stores everything that can be imported, and adds the rest to the problems of the report.
@@ -120,7 +124,11 @@ impl<'a> Migration<'a> {
                 self.report.new += tenant.scrolls();
                 return Ok(());
             }
-            Target::New => self.add(new, tenant).await?,
+            Target::New => {
+                if !self.add(new, tenant).await? {
+                    return Ok(());
+                }
+            }
             Target::Existing if dry_run => {}
             Target::Existing => self.add_keys(id, tenant, tenant.usable_keys()).await?,
             Target::Disabled => return self.leave_out(id, tenant).await,
@@ -167,6 +175,7 @@ impl<'a> Migration<'a> {
 
     async fn files(&mut self, tenant: &TenantData, bar: &ProgressBar) -> Result<(), CliError> {
         let mut phexts = described_phexts(tenant);
+        self.deletions = None;
         if !tenant.files.is_empty() {
             self.file_max_bytes = Transfers::new(&self.scrolls(tenant, None)).await?.file_max_bytes;
         }
@@ -189,13 +198,29 @@ impl<'a> Migration<'a> {
         Ok(())
     }
 
-    /// Adds a tenant with those of its previous keys that the ranch accepts.
-    async fn add(&mut self, new: &NewTenant, tenant: &TenantData) -> Result<(), CliError> {
-        let mut keys = tenant.usable_keys();
-        let first = keys.next();
-        let new = NewTenant { key: first.map(|key| key.expose().to_owned()), ..new.clone() };
-        let id = &new.tenant_id;
-        let added = api::admin::add_tenant(&self.http, &new).await?;
+    /// Adds a tenant with those of its previous keys that the ranch accepts. Returns false if it
+    /// is left out, because it may have been purged.
+    async fn add(&mut self, new: &NewTenant, tenant: &TenantData) -> Result<bool, CliError> {
+        let (id, mut keys) = (&new.tenant_id, tenant.usable_keys());
+        let mut first = keys.next();
+        let with_key = NewTenant { key: first.map(|key| key.expose().to_owned()), ..new.clone() };
+        let added = match api::admin::add_tenant(&self.http, &with_key).await {
+            Err(error) if error.has_code("key-taken") && tenant.renamed_from.is_some() => {
+                notice(&format!(
+                    "tenant {id}: its key has ended; the new key on standard output replaces it"
+                ));
+                first = None;
+                api::admin::add_tenant(&self.http, &NewTenant { key: None, ..with_key }).await?
+            }
+            Err(error) if error.has_code("key-taken") => {
+                self.report.problems.push(format!(
+                    "tenant {id}: its key was revoked or replaced, or its tenant was purged; \
+                     `--into {id}={id}` imports it with a new key"
+                ));
+                return Ok(false);
+            }
+            added => added?,
+        };
         if let (None, Some(key)) = (first, added["api_key"].as_str()) {
             // The key is shown only once, so it goes to standard output, which can be saved.
             if !output::is_json() {
@@ -203,13 +228,13 @@ impl<'a> Migration<'a> {
             }
             self.report.keys.push(NewKey { tenant_id: id.clone(), api_key: key.to_owned() });
         }
-        if first.is_none() && !tenant.keys.is_empty() {
+        if tenant.usable_keys().next().is_none() && !tenant.keys.is_empty() {
             notice(&format!(
                 "tenant {id}: its key is shorter than {CHOSEN_KEY_MIN} characters, which is \
                  allowed only in a tenants file; the new key on standard output replaces it"
             ));
         }
-        self.add_keys(id, tenant, keys).await
+        self.add_keys(id, tenant, keys).await.map(|()| true)
     }
 
     /// Adds keys from SQ, or else the origin, by which the next import recognizes the tenant.
@@ -221,9 +246,16 @@ impl<'a> Migration<'a> {
     ) -> Result<(), CliError> {
         for key in keys {
             let body = serde_json::json!({"key": key.expose(), "label": "from SQ"});
-            match api::admin::add_key(&self.http, Some(id), body).await {
+            let call = Call::post(api::admin::keys_path(Some(id)), format!("adding a key to {id}"));
+            let call = call.with("if_new", true).with_json(&body);
+            let mut added = self.http.ask_json::<serde_json::Value>(&call).await;
+            // Routers of 0.9.0 reject the parameter.
+            if added.as_ref().is_err_and(|it| it.status() == Some(http::StatusCode::BAD_REQUEST)) {
+                added = api::admin::add_key(&self.http, Some(id), body).await;
+            }
+            match added {
                 Err(error) if error.has_code("key-taken") => notice(&format!(
-                    "tenant {id}: one of its keys is revoked or otherwise in use, and is left out"
+                    "tenant {id}: one of its keys has ended or is in use, and is left out"
                 )),
                 Err(error) => return Err(error.into()),
                 Ok(_) if tenant.target == Target::New => {}
@@ -283,9 +315,7 @@ impl<'a> Migration<'a> {
         }
         let transfers = &Transfers { client: scrolls, file_max_bytes: self.file_max_bytes };
         let mut listed = Listed::of(transfers, source, extent.scrolls).await?;
-        if tenant.is_migrated() && !policy.overwrites() {
-            listed.add_deleted(&transfers.client).await?;
-        }
+        self.read_deletions(tenant, phext.unwrap_or(DEFAULT_PHEXT)).await?;
         let mut source = source.clone();
         // The record of an export needs the contents of each file.
         if record.is_none() && !skip_same(&mut source, &mut listed, policy, phexts, bar) {
@@ -332,7 +362,9 @@ impl<'a> Migration<'a> {
         };
         let (replace, dry_run) = (policy.overwrites(), policy.dry_run);
         let exported = record.as_ref().filter(|_| is_limited);
-        let upload = Upload { transfers, listed, source, bar, replace, dry_run, exported };
+        let deletions = self.deletions.get_or_insert_default();
+        let upload =
+            Upload { transfers, listed, deletions, source, bar, replace, dry_run, exported };
         upload.run(self.in_flight, done).await?;
         if !refused.is_empty() {
             let scrolls = counted_as(refused.len(), "scroll was", "scrolls were");
@@ -347,6 +379,23 @@ impl<'a> Migration<'a> {
         }
         self.exported = record.filter(|_| is_limited);
         self.report_kept(name, unchanged, &kept);
+        Ok(())
+    }
+
+    /// Finds the scrolls of a phext that must stay deleted.
+    async fn read_deletions(&mut self, tenant: &TenantData, phext: &str) -> Result<(), CliError> {
+        if !tenant.is_migrated() || self.policy.overwrites() {
+            return Ok(());
+        }
+        let (client, insists) = (self.scrolls(tenant, None), self.policy.add_missing);
+        let mut deletions = match self.deletions.take() {
+            Some(deletions) => deletions,
+            None => Deletions::read(&client, insists).await?,
+        };
+        if insists {
+            deletions.add_history(&client, phext).await?;
+        }
+        self.deletions = Some(deletions);
         Ok(())
     }
 
@@ -368,7 +417,13 @@ impl<'a> Migration<'a> {
             }));
             return;
         }
-        if unchanged > 0 {
+        if unchanged > 0 && self.deletions.as_ref().is_some_and(|it| it.is_partial) {
+            self.report.problems.push(format!(
+                "{name}: {} missing in the ranch, which no longer knows what the customer has \
+                 deleted; if an import was interrupted, --add-missing stores such scrolls",
+                counted_as(unchanged, "scroll is", "scrolls are")
+            ));
+        } else if unchanged > 0 {
             self.report.problems.push(format!(
                 "{name}: {} been deleted in the ranch; --update stores all texts of the file",
                 counted_as(unchanged, "scroll has", "scrolls have")

@@ -6,6 +6,7 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
+use ranch_api::MB;
 use ranch_api::keys::Keys;
 use ranch_http_client::api::{self, PhextClient};
 use ranch_http_client::{Call, ClientError, Http};
@@ -13,6 +14,7 @@ use ranch_proto::api_key::Secret;
 use ranch_proto::ids::is_tenant_id;
 use ranch_proto::phext::checksum_hex;
 use ranch_proto::{backup, hex};
+use ranch_terminal::notice;
 use serde_json::{Value, json};
 
 use super::ImportError;
@@ -191,6 +193,14 @@ async fn target(
     }
     let is_active = existing["status"] == "active";
     if is_own || tenant.renamed_from.is_some() {
+        let quota_mb = tenant.new.as_ref().and_then(|new| new.quota_mb);
+        if let Some(mb) = quota_mb
+            .filter(|mb| existing["quota_mb"].as_f64().is_none_or(|it| (it - mb).abs() * MB >= 1.0))
+        {
+            notice(&format!(
+                "tenant {id} keeps its quota; `ranch tenant quota {id} {mb}` sets the imported one"
+            ));
+        }
         tenant.keys = missing;
         tenant.origin.take_if(|_| is_own);
         return Ok(Ok(if is_active { Target::Existing } else { Target::Disabled }));

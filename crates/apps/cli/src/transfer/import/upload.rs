@@ -18,6 +18,7 @@ use ranch_sync::plan::Step;
 use tokio::sync::Semaphore;
 
 use super::ImportError;
+use super::deletions::Deletions;
 use super::folder::FolderFile;
 use super::listed::Listed;
 use super::source::{Scroll, Source};
@@ -53,6 +54,8 @@ pub struct Upload<'a> {
     /// Must have retries.
     pub transfers: &'a Transfers,
     pub listed: &'a Listed,
+    /// The scrolls that must stay deleted.
+    pub deletions: &'a Deletions,
     pub source: &'a Source,
     pub bar: &'a ProgressBar,
     /// Whether existing texts are replaced.
@@ -189,10 +192,10 @@ impl Upload<'_> {
             _ if self.exported.is_some_and(|it| it.is_unchanged(&scroll.at, &contents)) => {
                 Outcome::Unchanged
             }
-            _ if self.listed.is_deleted(&scroll.phext, &scroll.at) => Outcome::Unchanged,
+            _ if self.deletions.contains(&scroll.phext, &scroll.at) => Outcome::Unchanged,
             Some(listed) if is_same(listed) => Outcome::Same,
-            Some(_) => Outcome::Kept,
-            None => Outcome::Stored,
+            None if !self.deletions.is_partial => Outcome::Stored,
+            _ => Outcome::Kept,
         };
         Ok(Item { scroll, contents, outcome, if_rev: Some(0) })
     }
@@ -296,6 +299,7 @@ impl Upload<'_> {
     /// Decides about a scroll that could not be created, or in a dry run about any scroll.
     fn judge(&self, item: &Item, found: &Found) -> Outcome {
         match (found, self.exported) {
+            (Found::Missing, _) if self.deletions.is_partial => Outcome::Unchanged,
             (Found::Missing, _) if self.dry_run => Outcome::Stored,
             (Found::Present(version, contents), _)
                 if self.has_same_contents(&item.contents, contents)
@@ -381,7 +385,8 @@ mod tests {
         };
         let transfers = &Transfers { client, file_max_bytes: 0 };
         let (listed, source, bar) = (&Listed::default(), &source, &bar);
-        Upload { transfers, listed, source, bar, replace, dry_run: false, exported: None }
+        let (deletions, dry_run) = (&Deletions::default(), false);
+        Upload { transfers, listed, deletions, source, bar, replace, dry_run, exported: None }
             .run(1, done)
             .await?;
         Ok(outcomes)
