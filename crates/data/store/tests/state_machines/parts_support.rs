@@ -72,7 +72,11 @@ impl Leader {
         let command = Command { begins_job, ..command.clone() };
         let command = command.with_quota(quota_bytes).with_scroll_max(1 << 30);
         self.now_ms += 1;
-        let entry = ShardEntry { version: self.version, ..entry(self.now_ms, vec![command]) };
+        // Without a clock, a command with a TTL is postponed.
+        let has_ttl = command.ops().iter().any(|op| op.ttl_ms.is_some());
+        let clock = has_ttl.then(|| self.replica.reader().expiry().entry_clock());
+        let entry =
+            ShardEntry { version: self.version, clock, ..entry(self.now_ms, vec![command]) };
         let result = self.replica.apply(std::slice::from_ref(&entry)).remove(0).remove(0);
         self.log.push(entry);
         result

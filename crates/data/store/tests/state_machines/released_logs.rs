@@ -26,8 +26,8 @@ use crate::journal::rows_of;
 use crate::parts_support::{Leader, MIB};
 use crate::support::*;
 
-const RELEASES: [&str; 8] =
-    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"];
+const RELEASES: [&str; 9] =
+    ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"];
 const FOLDER: &str = "tests/state_machines/released_logs";
 
 #[derive(Message)]
