@@ -17,6 +17,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: make model SEED=$((GITHUB_RUN_NUMBER * 1000000)) SEEDS=10000
+      - run: make model SEED=$((GITHUB_RUN_NUMBER * 1000000)) SEEDS=5000 ARGS=--access
 
   simulation:
     runs-on: ubuntu-24.04

@@ -37,12 +37,16 @@ pub struct Totals {
     /// What the seeds that passed have reached.
     pub coverage: Coverage,
     /// The kinds of failures that were printed.
-    kinds: BTreeSet<String>,
+    pub(crate) kinds: BTreeSet<String>,
 }
 
 impl Campaign {
     /// Runs the seeds. Shrinks and prints the first failure of each kind.
     pub fn run(&self) -> Totals {
+        self.run_each(|seed, totals| self.run_seed(seed, totals))
+    }
+
+    pub(crate) fn run_each(&self, run_seed: impl Fn(u64, &Mutex<Totals>) + Sync) -> Totals {
         let (seeds, totals) = (Mutex::new(self.seeds.clone()), Mutex::new(Totals::default()));
         let began = Instant::now();
         let is_over = || {
@@ -52,7 +56,7 @@ impl Campaign {
         let work = || {
             while !is_over() {
                 let Some(seed) = seeds.lock().next() else { break };
-                self.run_seed(seed, &totals);
+                run_seed(seed, &totals);
             }
         };
         std::thread::scope(|scope| {

@@ -10,6 +10,7 @@ use ranch_model::{Driver, Environment, Fault, Features, Limits, Request, Respons
 use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::schema::Role;
 use ranch_router::Options;
+use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
@@ -43,8 +44,7 @@ impl StoreDriver {
         lower(setup.limits);
         let defaults = Options::default();
         let scroll_max_bytes = setup.limits.scroll_bytes.unwrap_or(defaults.scroll_max_bytes);
-        let dir = tempfile::tempdir_in(MEMORY_DIR).or_else(|_| tempfile::tempdir()).unwrap();
-        let mut state = State::new(dir);
+        let mut state = State::new(memory_dir());
         state.scroll_max_bytes = scroll_max_bytes;
         let shards = MemoryShards::new(state);
         shards.add_key(ADMIN_KEY, "", Role::Admin);
@@ -66,6 +66,10 @@ impl StoreDriver {
         let mut admin = Client::new(self.addr, Some(ADMIN_KEY));
         serde_json::from_slice(&admin.get("/api/v2/openapi.json").await.unwrap().body).unwrap()
     }
+}
+
+pub(crate) fn memory_dir() -> TempDir {
+    tempfile::tempdir_in(MEMORY_DIR).or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 fn lower(limits: Limits) {

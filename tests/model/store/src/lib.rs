@@ -3,5 +3,6 @@
 // The crate is a test, which fails by panicking.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc)]
 
+pub mod access;
 pub mod campaign;
 pub mod driver;

@@ -1,11 +1,13 @@
 //! The command `ranch-model`: compares the router and the store with the model.
 
 use std::num::NonZero;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
 use ranch_model::Feature;
+use ranch_model_store::access;
 use ranch_model_store::campaign::Campaign;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -18,7 +20,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
     name = "ranch-model",
     after_help = "Examples:
   ranch-model --seed 1000 --seeds 1000
-  ranch-model --seed 417 --without files,mcp"
+  ranch-model --seed 417 --without files,mcp
+  ranch-model --seeds 2000 --access"
 )]
 struct Args {
     /// First seed.
@@ -39,7 +42,17 @@ struct Args {
     /// Start no further seed after a failure.
     #[arg(long)]
     fail_fast: bool,
+    /// Generate histories of keys, scopes, a tenants file, purges and restores instead. They mostly
+    /// wait, so each core runs several by default.
+    #[arg(long, conflicts_with = "without")]
+    access: bool,
+    /// Run these histories against one node and a router of this `ranch`.
+    #[arg(long, value_name = "FILE", requires = "access")]
+    binary: Option<PathBuf>,
 }
+
+/// Histories of access that run concurrently on each core.
+const ACCESS_JOBS_PER_CORE: usize = 16;
 
 fn feature(name: &str) -> Result<Feature, String> {
     let mut all = Feature::ALL.iter().copied();
@@ -48,14 +61,22 @@ fn feature(name: &str) -> Result<Feature, String> {
 }
 
 fn main() -> ExitCode {
-    let Args { seed, seeds, seconds, without, jobs, fail_fast } = Args::parse();
-    let jobs = jobs.or_else(|| std::thread::available_parallelism().ok()).map_or(1, NonZero::get);
+    let Args { seed, seeds, seconds, without, jobs, fail_fast, access, binary } = Args::parse();
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let per_core = if access && binary.is_none() { ACCESS_JOBS_PER_CORE } else { 1 };
+    let jobs = jobs.map_or(cores * per_core, NonZero::get);
+    let binary = binary.map(|it| it.canonicalize().unwrap_or(it));
     let (seeds, time_limit) =
         (seed..seed.saturating_add(seeds.get()), seconds.map(Duration::from_secs));
-    let totals = Campaign { seeds, without, jobs, fail_fast, time_limit }.run();
+    let campaign = Campaign { seeds, without, jobs, fail_fast, time_limit };
+    let totals = if access { access::run(&campaign, binary.as_deref()) } else { campaign.run() };
     let used = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
     let (used, operations) = (used.as_secs_f64(), totals.coverage.operations as f64);
     println!("{used:.1} s of processor time: {:.0} operations a second", operations / used);
-    println!("{totals}");
+    if access {
+        println!("seeds: {}, failed: {} {:?}", totals.seeds, totals.failed.len(), totals.failed);
+    } else {
+        println!("{totals}");
+    }
     if totals.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

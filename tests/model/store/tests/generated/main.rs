@@ -6,6 +6,7 @@
 mod complete;
 
 use ranch_model::Setup;
+use ranch_model_store::access;
 use ranch_model_store::campaign::{Campaign, block_on};
 use ranch_model_store::driver::{StoreDriver, environment};
 
@@ -26,4 +27,13 @@ fn fixed_seeds_agree_with_the_model() {
         StoreDriver::start(&Setup::random(0, &environment())).await.openapi_description().await
     });
     complete::check_routes(&description, &coverage);
+}
+
+#[test]
+fn fixed_histories_keep_the_invariants_of_access() {
+    let (seeds, without) = (0..64, Vec::new());
+    let campaign = Campaign { seeds, without, jobs: 16, fail_fast: true, time_limit: None };
+    let totals = access::run(&campaign, None);
+    assert!(totals.failed.is_empty(), "repeat {:?} with `ARGS=--access`", totals.failed);
+    assert!(totals.coverage.operations > 20 * totals.seeds, "too many steps do nothing");
 }
