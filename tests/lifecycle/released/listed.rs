@@ -97,7 +97,7 @@ pub async fn add(binary: &str, into: &Path) -> Listed {
 
     run(&ranch, "", "cluster set --replace-dead-after 45m --pause-healing 1m").await;
     let lost = key_id(&ranch, &run(&ranch, "", "tenant key add farm").await).await;
-    run_own(&ranch, "", &["backup", REPOSITORY, "--every", "30d", "--machine", "keeper"]).await;
+    run_own(&ranch, "", &["backup", REPOSITORY, "--every", "365d", "--machine", "keeper"]).await;
     wait_until("a scheduled backup", async || take_due_backups(&ranch).await == 1).await;
     run(&ranch, "", &format!("tenant key revoke farm {lost}")).await;
 
@@ -126,12 +126,9 @@ impl Listed {
             admin(&ranch, Method::PATCH, "cluster", json!({"pause_healing_s": 0})).await;
         assert_eq!(settings["replace_dead_after_s"], 45 * 60, "{settings}");
 
-        let [repository, aside] = ["backups", "aside"].map(|name| ranch.dir().join(name));
-        fs::rename(&repository, &aside).unwrap();
+        assert_eq!(take_due_backups(&ranch).await, 1, "the change of access");
+        fs::remove_dir_all(ranch.dir().join("backups")).unwrap();
         assert_refused(&try_run(&ranch, &["backup", REPOSITORY]).await, &["--new-repository"]);
-        fs::remove_dir_all(&repository).ok();
-        fs::rename(aside, repository).unwrap();
-        wait_until("the due backup", async || take_due_backups(&ranch).await == 1).await;
 
         let alike = run(&ranch, "", "verify-state").await;
         assert_eq!(alike.matches("3/3").count(), 2, "the shard and the meta group: {alike}");

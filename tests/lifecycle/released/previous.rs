@@ -402,6 +402,6 @@ async fn both_versions_sync_a_folder_through_the_previous_router() {
         rename(&format!("b{turn}.md"), &format!("b{next}.md"));
         rename(&format!("logs/{turn}.csv"), &format!("{turn}.csv"));
         run(binary, "sync notes").await;
-        assert_eq!(run(binary, "list").await, format!(".ranchignore\na{next}.md\nb{next}.md\n"));
+        assert_eq!(run(binary, "list").await, format!("a{next}.md\nb{next}.md\n"));
     }
 }

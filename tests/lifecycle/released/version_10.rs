@@ -24,7 +24,7 @@ const PHEXT: &str = "grass";
 const FULL: &str = "paddock";
 /// A tenant that has changed since its archive.
 const ARCHIVED: &str = "fallow";
-/// A tenant whose key a tenants file has replaced after the first backup.
+/// A tenant whose key a tenants file has replaced after the first backup. It is also disabled.
 const DROPPED: &str = "dropped";
 /// The name of the synced folder, and of its phext.
 pub const FOLDER: &str = "journal";
@@ -76,8 +76,8 @@ async fn touch(ranch: &Ranch, key: &str) -> u16 {
 
 /// Causes a refusal of the meta group, which stores its code.
 async fn add_tenant_again(ranch: &Ranch) {
-    let tenant = json!({"id": TENANT}).to_string();
-    let refused = post_once(ranch, ADMIN_KEY, "admin/tenants", &tenant).await;
+    let tenant = json!({"tenant_id": TENANT}).to_string();
+    let refused = post_once(ranch, ADMIN_KEY, "admin/tenants/add", &tenant).await;
     assert!(refused.status == 409 && refused.text().contains(TENANT), "{}", refused.text());
 }
 
@@ -143,7 +143,7 @@ async fn sync_folder(ranch: &Ranch, key: &str) {
     assert!(folder.join("plants/sage.md").exists());
 }
 
-/// Uses the features with the binary of a release. A later tenants file drops [`DROPPED`].
+/// Uses the features with the binary of a release.
 pub async fn add(ranch: &Ranch) -> Version10 {
     let owner = run(ranch, "", &format!("tenant add {TENANT} --history 3650d")).await;
     let add_key =
@@ -187,6 +187,7 @@ pub async fn add(ranch: &Ranch) -> Version10 {
     let lost = key_id(ranch, &ended[0]).await;
     run(ranch, "", &format!("tenant key revoke {TENANT} {lost}")).await;
     list_in_file(ranch, DROPPED, "pmb-v1-fedcba9876543210fedcba9876543210").await;
+    run(ranch, "", &format!("tenant disable {DROPPED}")).await;
     Version10 { owner, parent, agent, janitor, clerk, glutton, revision, first_backup, ended }
 }
 
@@ -215,7 +216,7 @@ impl Version10 {
         add_tenant_again(ranch).await;
 
         let refused = client(ranch, &self.glutton).write(PHEXT, "bales/0", "more").await.unwrap();
-        assert!(refused.status == 507 && refused.text().contains("undo-full"), "{refused:?}");
+        assert!(refused.status == 507 && refused.text().contains("for an undo"), "{refused:?}");
         let purge = cli(ranch, "", ["tenant", "purge", ARCHIVED, "--yes"]).await;
         assert_refused(&purge, &["since its last archive"]);
     }
@@ -229,7 +230,7 @@ impl Version10 {
         run(ranch, &self.owner, &format!("write plants/mint.md mint --phext {FOLDER}")).await;
         run_own(ranch, &self.owner, &sync).await;
         let list = run(ranch, &self.owner, &format!("list --phext {FOLDER}")).await;
-        assert_eq!(list, ".ranchignore\nplants/mint.md\nplants/sage.md");
+        assert_eq!(list, "plants/mint.md\nplants/sage.md");
 
         save(ranch.dir(), "ordinary", "");
         let permissions = |file: &Path| fs::metadata(file).unwrap().permissions();

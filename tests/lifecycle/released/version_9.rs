@@ -73,7 +73,9 @@ async fn claim(client: &mut Client, attempt: &str) -> u16 {
 
 /// Runs a router until it has applied a tenants file that lists only this tenant and key.
 pub async fn list_in_file(ranch: &Ranch, tenant: &str, key: &str) {
-    let file = ranch.dir().join("tenants.json");
+    // The router adds the other tenants to the file, and would disable them if it were rewritten.
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tenants.json");
     fs::write(&file, json!({"tenants": [{"id": tenant, "api_key": key}]}).to_string()).unwrap();
     let (mut router, addr) = extra_router(ranch, &["--tenants", path(&file)]);
     router.set_program(ranch.binary());
