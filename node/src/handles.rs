@@ -140,8 +140,7 @@ impl Handles {
 
         let snapshot_bytes_per_s = mib(config.storage.snapshot_rate_mb_s);
         let snapshots = Arc::new(SnapshotSender::new(links, store.clone(), snapshot_bytes_per_s));
-        let reports =
-            Arc::new(peer_reports(options, &storage, &identity.cluster_id, witness.clone()));
+        let reports = Arc::new(peer_reports(options, &storage, &identity.cluster_id, &witness));
         let shortages =
             Arc::new(Shortages::new(reports.admission.clone(), groups.clone(), cluster.clone()));
         let locator = Locator::new(options, cluster.clone(), reports.log_positions.clone());
@@ -230,7 +229,7 @@ fn peer_reports(
     options: &NodeOptions,
     storage: &Storage,
     cluster_id: &[u8],
-    witness: Arc<Witness>,
+    witness: &Arc<Witness>,
 ) -> PeerReports {
     let Storage { dir, log, store, disk, .. } = storage;
     let node = NodeId(options.node.id);
@@ -243,6 +242,6 @@ fn peer_reports(
         routers: Arc::default(),
         version_hold: Arc::new(VersionHold::load(dir, options.config.cluster.hold_version)),
         wall_clocks: Arc::new(WallClocks::new(node, Reading::now())),
-        witness,
+        witness: Arc::clone(witness),
     }
 }

@@ -111,9 +111,9 @@ pub(super) fn states(
         let recorded = || directory.file_entries.get(id)?.states.last();
         let state = before.and_then(|before| before.get(id)).or_else(recorded).cloned();
         let is_followed = directory.tenants.get(id).is_some_and(|tenant| tenant.from_file);
-        let disables = disabled.contains(id.as_str());
-        let state = state.or_else(|| (is_followed || disables).then(FileState::default))?;
-        let enabled = if disables { Some(false) } else { state.enabled };
+        let is_closed = disabled.contains(id.as_str());
+        let state = state.or_else(|| (is_followed || is_closed).then(FileState::default))?;
+        let enabled = if is_closed { Some(false) } else { state.enabled };
         Some((id.clone(), FileState { listed: true, enabled, ..state }))
     });
     tenants.chain(admin).chain(rejected).collect()

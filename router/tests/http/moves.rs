@@ -33,7 +33,7 @@ async fn scrolls_keep_their_histories_and_one_restore_undoes_the_moves() {
 
 #[tokio::test]
 async fn one_impossible_move_refuses_the_list() {
-    let (router, client) = Router::with_client(WILL).await;
+    let (_router, client) = Router::with_client(WILL).await;
     for request in [
         "write/a 1",
         "write/b 2",

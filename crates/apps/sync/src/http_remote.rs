@@ -340,8 +340,8 @@ impl Remote for HttpRemote {
     async fn rename_each(&mut self, moves: &[(&str, &str)]) -> Result<bool, ClientError> {
         let moves =
             moves.iter().map(|(from, to)| Move { from: self.address(from), to: self.address(to) });
-        let moved = self.client.move_each(&Moves { moves: moves.collect() }).await;
-        Ok(separate(moved)?.is_ok())
+        let result = self.client.move_each(&Moves { moves: moves.collect() }).await;
+        Ok(separate(result)?.is_ok())
     }
 
     async fn would_expose(&mut self, from: &str, to: &str) -> Result<bool, ClientError> {

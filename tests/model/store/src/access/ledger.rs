@@ -239,7 +239,7 @@ impl Ledger {
                 tenant.status = Status::Enabled;
             }
             Status::Disabled if tenant.is_edit_waiting => {
-                tenant.alternative = Some(Status::Enabled)
+                tenant.alternative = Some(Status::Enabled);
             }
             _ => {}
         }
