@@ -51,9 +51,11 @@ async fn a_move_during_an_export_or_an_archive_loses_no_scroll() {
     shell.save("large", "hay ".repeat(2_000_000));
     shell.out("for n in 1 2 3 4; do ranch write 1.1.1/1.1.1/1.1.$n < large; done").await;
     shell.out("ranch write z oats --ttl 1h && ranch write z barley --phext later").await;
+    shell.out("ranch write 1.1.1/1.1.1/1.1.1 rye --phext early --ttl 1h").await;
     // The full pipe stops each command while the scroll moves into what it has read already.
     for (command, change, text) in [
         ("export --format jsonl", "mv z 1.1.1/1.1.1/1.1.1 --overwrite", "oats"),
+        ("tenant archive will -", "touch 1.1.1/1.1.1/1.1.1 --phext early --ttl 0", "rye"),
         ("tenant archive will -", "write a barley; ranch delete z --phext later", "barley"),
     ] {
         let reader = format!("head -c 9999; (ranch {change}) < /dev/null >&2; cat");

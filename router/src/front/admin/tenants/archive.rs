@@ -15,8 +15,8 @@
 //!
 //! In a tar, the size of a file precedes its contents. So each file is measured by one scan, and
 //! sent during another. Nothing is stored in between, and memory does not grow with the tenant.
-//! The two scans differ only if one has read the present. A file that has shrunk is then filled up,
-//! and the scrolls that no longer fit overflow into further files.
+//! The two scans differ only if one has read the present, or a scroll has gained or lost a TTL. A
+//! file that has shrunk is then filled up, and scrolls that no longer fit overflow into others.
 
 mod line;
 mod tar;
@@ -50,8 +50,8 @@ use writer::Writer;
 
 /// Bytes of overflowing lines that are collected for one file.
 const OVERFLOW_BYTES: u64 = 1 << 20;
-/// Maximum names in [`Archive::sparse`]. The scrolls of further such phexts overflow.
-const SPARSE_MAX: usize = 1_000;
+/// Maximum entries in each set of [`Named`]. Further such scrolls overflow.
+const REMEMBERED_MAX: usize = 10_000;
 const TAR: HeaderValue = HeaderValue::from_static("application/x-tar");
 /// The file of scrolls that phext text cannot represent.
 const NAMED: &str = "named-scrolls.jsonl";
@@ -117,11 +117,7 @@ struct Archive {
     /// It reads no files.
     source: Source,
     out: Writer,
-    /// The size of [`NAMED`], as far as it is measured.
-    named_bytes: u64,
-    /// The phexts whose delimiters would exceed the export limit. All their scrolls go to
-    /// [`NAMED`].
-    sparse: BTreeSet<String>,
+    named: Named,
     /// Lines that fit into no announced file, and their size.
     overflow: Vec<Line>,
     overflow_bytes: u64,
@@ -131,8 +127,8 @@ struct Archive {
 
 impl Archive {
     fn new(source: Source, out: Writer) -> Self {
-        let (sparse, overflow) = (BTreeSet::new(), Vec::new());
-        Self { source, out, named_bytes: 0, sparse, overflow, overflow_bytes: 0, further_files: 0 }
+        let (named, overflow) = (Named::default(), Vec::new());
+        Self { source, out, named, overflow, overflow_bytes: 0, further_files: 0 }
     }
 
     /// Sends a phext's large files and its text, and measures its lines in [`NAMED`].
@@ -140,19 +136,16 @@ impl Archive {
         let text_bytes = self.scan_headers(phext).await?;
         let mut texts = Scrolls::of(&self.source, phext, true);
         if text_bytes > text_max_bytes {
-            if self.sparse.len() < SPARSE_MAX {
-                self.sparse.insert(phext.to_owned());
+            if self.named.sparse.len() < REMEMBERED_MAX {
+                self.named.sparse.insert(phext.to_owned());
             }
         } else if text_bytes > 0 {
             self.out.begin(&format!("{phext}.phext"), text_bytes)?;
             self.send_text(phext, &mut texts).await?;
         }
         while let Some(scroll) = texts.next().await? {
-            let line = Line::of(phext, &scroll).await?;
-            if self.is_named(phext, &scroll)? {
-                self.named_bytes += line.bytes;
-            } else {
-                self.add_overflow(line).await?;
+            if !self.named.add(phext, &scroll).await? {
+                self.add_overflow(Line::of(phext, &scroll).await?).await?;
             }
         }
         Ok(())
@@ -168,8 +161,9 @@ impl Archive {
                 line::send_large_file(&self.source, phext, &scroll, &mut self.out).await?;
                 self.out.end().await?;
             } else if scroll.is_file() {
-                self.named_bytes += line::file_bytes(phext, &scroll)?;
-            } else if let Some(coordinate) = place_in_text(&scroll)? {
+                self.named.bytes += line::file_bytes(phext, &scroll)?;
+            } else if let Some(coordinate) = place_in_text(&scroll)?.filter(|_| scroll.ttl_ms == 0)
+            {
                 text_bytes += delimiters_between(at, coordinate) + scroll.length;
                 at = coordinate;
             }
@@ -180,16 +174,16 @@ impl Archive {
     /// Fills the open file with phext text, and measures the other scrolls. Those that do not fit
     /// stay in `texts`.
     async fn send_text(&mut self, phext: &str, texts: &mut Scrolls) -> Result<(), ForwardError> {
-        let (mut left, named_bytes) = (self.out.left(), &mut self.named_bytes);
+        let (mut left, named) = (self.out.left(), &mut self.named);
         let fitting = try_fn_stream(|fitting| async move {
             let mut at = [1; 9];
             while let Some(scroll) = texts.next().await? {
-                let Some(coordinate) = place_in_text(&scroll)? else {
-                    *named_bytes += Line::of(phext, &scroll).await?.bytes;
+                if named.add(phext, &scroll).await? {
                     continue;
-                };
+                }
+                let coordinate = phext_text::numeric(&scroll)?;
                 let bytes = delimiters_between(at, coordinate) + scroll.length;
-                if bytes > left {
+                if bytes > left || scroll.ttl_ms > 0 {
                     texts.page.push_front(scroll);
                     break;
                 }
@@ -207,14 +201,14 @@ impl Archive {
 
     /// Sends [`NAMED`], after all phexts have been measured.
     async fn send_named(&mut self) -> Result<(), ForwardError> {
-        self.out.begin(NAMED, self.named_bytes)?;
+        self.out.begin(NAMED, self.named.bytes)?;
         let source = self.source.clone().with_files();
         let mut phext_pages = PhextPages::new(source.clone(), String::new(), None);
-        while self.named_bytes > 0 && !phext_pages.has_ended() {
+        while self.named.bytes > 0 && !phext_pages.has_ended() {
             for PhextInfo { name, .. } in phext_pages.next().await? {
                 let mut scrolls = Scrolls::of(&source, &name, true);
                 while let Some(scroll) = scrolls.next().await? {
-                    if scroll.length <= SCROLL_MAX && self.is_named(&name, &scroll)? {
+                    if scroll.length <= SCROLL_MAX && self.named.contains(&name, &scroll)? {
                         let line = Line::of(&name, &scroll).await?;
                         self.send_line(line).await?;
                     }
@@ -241,11 +235,6 @@ impl Archive {
         Ok(())
     }
 
-    /// Whether a scroll belongs into [`NAMED`].
-    fn is_named(&self, phext: &str, scroll: &Scroll) -> Result<bool, ForwardError> {
-        Ok(self.sparse.contains(phext) || place_in_text(scroll)?.is_none())
-    }
-
     /// No file may be open.
     async fn add_overflow(&mut self, line: Line) -> Result<(), ForwardError> {
         self.overflow_bytes += line.bytes;
@@ -267,6 +256,38 @@ impl Archive {
     fn begin_further_file(&mut self, bytes: u64) -> Result<(), ForwardError> {
         self.further_files += 1;
         self.out.begin(&format!("file-{}.{NAMED}", self.further_files), bytes)
+    }
+}
+
+/// What goes to [`NAMED`], as far as the phexts have been measured.
+#[derive(Default)]
+struct Named {
+    bytes: u64,
+    /// The phexts whose delimiters would exceed the export limit, so that they have no text.
+    sparse: BTreeSet<String>,
+    /// The scrolls that only their TTL has kept out of a text. It can end without a new revision.
+    expiring: BTreeSet<(String, [u32; 9])>,
+}
+
+impl Named {
+    /// Measures a text if it goes to [`NAMED`], and returns whether it does.
+    async fn add(&mut self, phext: &str, scroll: &Scroll) -> Result<bool, ForwardError> {
+        if let Some(coordinate) = place_in_text(scroll)?
+            && scroll.ttl_ms > 0
+            && self.expiring.len() < REMEMBERED_MAX
+        {
+            self.expiring.insert((phext.to_owned(), coordinate));
+        }
+        let is_named = self.contains(phext, scroll)?;
+        if is_named {
+            self.bytes += Line::of(phext, scroll).await?.bytes;
+        }
+        Ok(is_named)
+    }
+
+    fn contains(&self, phext: &str, scroll: &Scroll) -> Result<bool, ForwardError> {
+        let is_expiring = |coordinate| self.expiring.contains(&(phext.to_owned(), coordinate));
+        Ok(self.sparse.contains(phext) || place_in_text(scroll)?.is_none_or(is_expiring))
     }
 }
 
@@ -292,9 +313,9 @@ impl Scrolls {
     }
 }
 
-/// The coordinate of a scroll, if phext text can represent the scroll.
+/// The coordinate of a scroll, if phext text can represent all of it but its TTL.
 fn place_in_text(scroll: &Scroll) -> Result<Option<[u32; 9]>, ForwardError> {
-    let is_plain = !scroll.is_file() && scroll.attributes.is_none() && scroll.ttl_ms == 0;
+    let is_plain = !scroll.is_file() && scroll.attributes.is_none();
     Ok(match pages::coordinate(scroll)? {
         Coordinate::Numeric(coordinate) if is_plain => Some(coordinate),
         _ => None,
