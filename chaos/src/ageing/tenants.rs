@@ -253,7 +253,7 @@ impl Tenants {
 
     pub(super) async fn move_archive(&mut self, shard: u32) -> Result<(), HarnessError> {
         self.stored_bytes += self.archive().map(|(_, it)| it.length).sum::<u64>();
-        let path = format!("admin/tenants/{ARCHIVE}/move?shard={shard}");
+        let path = format!("admin/tenants/{ARCHIVE}/move?shard={shard}&force=true");
         self.send(ADMIN, Method::POST, &path, Bytes::new(), &[]).await.map(drop)
     }
 
