@@ -23,6 +23,7 @@ use crate::membership::announce::announce;
 use crate::membership::bootstrap::{Bootstrapper, StartMode};
 use crate::membership::{enrol_listed, follow_addresses, host_names, removed_node};
 use crate::options::{NodeOptions, mib};
+use crate::periodic_tasks::supply_start;
 use crate::placement::addresses;
 use crate::replication::suspensions::AskPeers;
 use crate::replication::transfer_leadership::{Leaderships, Successors};
@@ -225,7 +226,10 @@ impl BackgroundTasks {
         let (storage, lagging) = (handles.storage.clone(), handles.reports.lagging_nodes.clone());
         let peers = AskPeers::new(cluster.clone(), storage, freshness.clone(), lagging);
         confirmation.spawn(async move { freshness.confirm(own_replica, peers).await });
+        let mut supply = JoinSet::new();
+        supply.spawn(supply_start(handles.storage.clone()));
         self.open_replicas(own_replica).await?;
+        drop(supply);
         let mut tasks = tasks::all::spawn(&self.options, handles, &self.loopback);
         if mode == StartMode::Bootstrap {
             let key = self.options.admin_key.as_ref().ok_or(NodeError::NoAdminKey)?;

@@ -218,6 +218,17 @@ pub(crate) async fn collect_garbage(storage: Arc<Storage>) -> Outcome {
     collecting.await.unwrap_or(Ok(())).map_err(TaskError::Failed)
 }
 
+/// Gives the ballast to a state database that runs out of space while a start applies the log
+/// again. The periodic tasks begin only afterwards.
+pub(crate) async fn supply_start(storage: Arc<Storage>) {
+    while storage.disk.is_full() {
+        if storage.store.background_errors() > 0 {
+            storage.disk.ask_for_space();
+        }
+        storage.disk.changed_or_a_second().await;
+    }
+}
+
 /// Whether there is space to free, or deletions cannot continue without free space.
 fn needs_space(Storage { store, log, disk, .. }: &Storage) -> bool {
     store.has_space_to_reclaim()

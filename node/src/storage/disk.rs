@@ -41,6 +41,9 @@ const FILE: &str = "reserve";
 /// Minimum size of the file. Even a small database needs this on a full disk: the log keeps
 /// files for reuse, and allocates 4 MiB for each.
 const FILE_MIN: u64 = 24 << 20;
+/// Minimum bytes of the ballast for work, unless the reserve is smaller. A stopped state database
+/// resumes only when a whole write buffer fits.
+const WORK_MIN: u64 = 24 << 20;
 /// The file occupies at most `reserve / FILE_PART` bytes.
 const FILE_PART: u64 = 2;
 /// The file is removed when less than `reserve / REMOVE_PART` bytes are free.
@@ -309,7 +312,8 @@ impl Watcher {
         };
         // The ballast must not be what makes the disk refuse writes.
         let spare = total.saturating_sub(usage.reserve * 2).min(usage.free / 2);
-        let adjusted = ballast.adjust(need, usage.file_bytes / 2, usage.free, spare);
+        let work_bytes = (usage.file_bytes / 2).max(WORK_MIN.min(usage.reserve));
+        let adjusted = ballast.adjust(need, work_bytes, usage.free, spare);
         // After other errors, a later measurement decides again.
         if adjusted.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported) {
             self.ballast = None;

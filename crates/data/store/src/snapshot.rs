@@ -87,7 +87,8 @@ pub(crate) fn applied(snapshot: &View<'_>, group: GroupId) -> Result<SnapshotMet
 }
 
 /// Reports up to where the state is durable. With `flush`, all applied entries become durable
-/// first.
+/// first, if the disk has the space. openraft asks for that at each start, but needs only the
+/// purged entries, which are durable already.
 pub(crate) async fn build(
     store: Arc<StateStore>,
     progress: Arc<Progress>,
@@ -95,7 +96,9 @@ pub(crate) async fn build(
 ) -> Result<Snapshot<SnapshotHandle>, StateError> {
     let data = SnapshotHandle::local(&store, progress.group());
     if flush && progress.is_ahead_of_disk() {
-        let task = host::spawn_blocking(move || store.flush_and_publish());
+        let task = host::spawn_blocking(move || {
+            if store.has_space_to_flush() { store.flush_and_publish() } else { Ok(()) }
+        });
         task.await.map_err(|_| StateError::ThreadLost { action: "flush" })??;
     }
     let meta = progress.durable_meta();
