@@ -160,8 +160,9 @@ async fn a_purged_id_is_free_and_empty() {
     router.client(WILL).get("/api/v2/select").await.is(401, "Unauthorized");
     assert_eq!(admin.delete("/api/v2/admin/tenants/will?purge=true").await.status.as_u16(), 404);
     let body = json!({"tenant_id": "will", "key": WILL}).to_string();
-    assert_eq!(admin.post("/api/v2/admin/tenants/add", body).await.status.as_u16(), 201);
-    router.client(WILL).get("/api/v2/select").await.is(200, "");
+    admin.post("/api/v2/admin/tenants/add", body).await.says(409, "its tenant was purged");
+    let added = admin.post("/api/v2/admin/tenants/add", r#"{"tenant_id":"will"}"#).await.json();
+    router.client(added["api_key"].as_str().unwrap()).get("/api/v2/select").await.is(200, "");
 }
 
 /// The files of an archive, by name.
