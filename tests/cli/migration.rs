@@ -75,8 +75,8 @@ async fn an_installation_can_be_imported_repeatedly() {
 #[tokio::test]
 async fn a_repeated_import_brings_back_nothing_that_has_ended() {
     let ranch = empty(1, 2).await;
-    let (dir, backups) = (ranch.dir().join("sq"), ranch.dir().join("backups"));
-    let (sq, backups) = (dir.to_str().unwrap(), backups.to_str().unwrap());
+    let [dir, before, after] = ["sq", "before", "after"].map(|name| ranch.dir().join(name));
+    let [sq, before, after] = [&dir, &before, &after].map(|path| path.to_str().unwrap());
     save(&dir, "tenants.json", json!([{"id": "ann", "api_key": ANN_KEY}]).to_string());
     save(&dir, "ann/index.phext", "kept\u{17}a password");
     save(&dir, "ann/diary.phext", "a secret");
@@ -102,12 +102,12 @@ async fn a_repeated_import_brings_back_nothing_that_has_ended() {
     assert_contains(&refusal(&again), &["has been deleted"]);
     assert_eq!(read("later", "1.1.1/1.1.1/1.1.1").await, "hay");
 
-    stdout(&as_admin(&ranch, ["backup", backups]).await);
+    stdout(&as_admin(&ranch, ["backup", before]).await);
     stdout(&as_admin(&ranch, ["tenant", "purge", "ann", "--yes"]).await);
-    stdout(&as_admin(&ranch, ["backup", backups]).await);
+    stdout(&as_admin(&ranch, ["backup", after]).await);
     // A new cluster learns of the purge from a backup that lacks the tenant.
     let other = empty(1, 2).await;
-    stdout(&as_admin(&other, ["restore", backups]).await);
+    stdout(&as_admin(&other, ["restore", after]).await);
     for cluster in [&ranch, &other] {
         assert_contains(&refusal(&as_admin(cluster, ["import", sq]).await), &["--into ann=ann"]);
     }
@@ -115,7 +115,7 @@ async fn a_repeated_import_brings_back_nothing_that_has_ended() {
     assert_eq!(other.client(Some(ANN_KEY)).get("/api/v2/toc").await.unwrap().status, 401);
 
     // A restored tenant has no record of its deletions.
-    stdout(&as_admin(&ranch, ["restore", backups, "--tenant", "ann"]).await);
+    stdout(&as_admin(&ranch, ["restore", before, "--tenant", "ann"]).await);
     assert_contains(&refusal(&as_admin(&ranch, ["import", sq]).await), &["--add-missing"]);
     assert_erased().await;
     stdout(&as_admin(&ranch, ["import", sq, "--add-missing"]).await);
