@@ -21,10 +21,12 @@ pub enum Shape {
     /// A number, with both bounds included.
     Between(u64, u64),
     OneOf(Vec<Shape>),
-    /// An object with these members, and perhaps others.
+    /// An object with these members, and perhaps others. A repeated member fits all its shapes.
     Fields(Vec<(&'static str, Shape)>),
     /// An array with exactly these elements.
     List(Vec<Shape>),
+    /// An array with this many elements.
+    Length(usize),
     /// An array without duplicates. Each shape says whether it must occur.
     Set(Vec<(Certainty, Shape)>, Order),
 }
@@ -103,6 +105,7 @@ impl Shape {
             Self::List(shapes) => value.as_array().is_some_and(|values| {
                 values.len() == shapes.len() && shapes.iter().zip(values).all(|(s, v)| s.fits(v))
             }),
+            Self::Length(length) => value.as_array().is_some_and(|it| it.len() == *length),
             Self::Set(shapes, order) => check_set(shapes, *order, value).is_ok(),
         }
     }
@@ -117,6 +120,11 @@ impl Shape {
             Self::List(shapes) => {
                 let wrong = shapes.iter().enumerate().find(|(at, shape)| !shape.fits(&value[at]));
                 wrong.map(|(at, shape)| format!("element {at}: {}", shape.explain(&value[at])))
+            }
+            // Of several objects, the first is the rule, and the others are its exceptions.
+            Self::OneOf(shapes) => {
+                let rule = shapes.first().filter(|it| matches!(it, Self::Fields(_)));
+                rule.map(|rule| rule.explain(value))
             }
             Self::Set(shapes, order) => check_set(shapes, *order, value).err(),
             _ => None,
@@ -184,6 +192,7 @@ impl fmt::Display for Shape {
             Self::Between(low, high) => write!(f, "{low} to {high}"),
             Self::OneOf(shapes) => f.write_str(&joined(shapes, " or ")),
             Self::List(shapes) => write!(f, "[{}]", joined(shapes, ", ")),
+            Self::Length(length) => write!(f, "{length} elements"),
             Self::Set(shapes, _) => write!(f, "up to {} elements", shapes.len()),
             Self::Fields(fields) => {
                 let fields: Vec<_> =

@@ -9,6 +9,8 @@ use crate::shape::{Certainty, Order, Shape, fields};
 
 /// Versions that the product examines to find out which scroll a restore continues.
 const REVERTED_MAX: usize = 16;
+/// Entries at which each list of the report is truncated.
+const REPORTED_MAX: usize = 100;
 
 /// The relatives of a version that are erased with it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +20,27 @@ enum Reach {
     Earlier,
     /// What moves and appends have made of it.
     SameText,
+}
+
+/// An entry of a list in the report, with its place and whether it must occur.
+type Entry<'a> = (&'a Place, Certainty, Shape);
+
+/// A report with this list. Only a full list may omit entries. The report must then say that it is
+/// incomplete, unless the request has named all their places.
+fn report_with(list: &'static str, entries: &[Entry<'_>], named: &[&Place]) -> Shape {
+    let omitting = |may_omit: &dyn Fn(&Place) -> bool| {
+        let entries = entries.iter().map(|(place, occurs, entry)| {
+            let most = if may_omit(place) { Certainty::Maybe } else { Certainty::Yes };
+            (most.min(*occurs), entry.clone())
+        });
+        Shape::Fields(vec![(list, Shape::Set(entries.collect(), Order::Any))])
+    };
+    let full = || Shape::Fields(vec![(list, Shape::Length(REPORTED_MAX))]);
+    Shape::OneOf(vec![
+        omitting(&|_| false),
+        full().and(omitting(&|place| named.contains(&place))),
+        full().and(omitting(&|_| true)).and(fields! { "complete": false }),
+    ])
 }
 
 impl<'a> Call<'a> {
@@ -87,16 +110,19 @@ impl<'a> Call<'a> {
             let versions = Shape::Between(least.max(1), most);
             let entry =
                 fields! { "p": place.phext, "coordinate": &place.address, "versions": versions };
-            (Certainty::yes_or(least > 0, Certainty::Maybe), entry)
+            (place, Certainty::yes_or(least > 0, Certainty::Maybe), entry)
         });
-        let erased = Shape::Set(erased.collect(), Order::Any);
-        let report = fields! { "erased": erased, "kept": self.kept_by_erasure(named, &earlier) };
-        Ok(fields! { "done": true, "scrolls": Shape::Between(least, most), "erasure": report })
+        Ok(fields! {
+            "done": true,
+            "scrolls": Shape::Between(least, most),
+            "erasure": report_with("erased", &erased.collect::<Vec<_>>(), named),
+            "erasure": report_with("kept", &self.kept_by_erasure(named, &earlier), named),
+        })
     }
 
     /// The report must name the current copies of the versions, and those of the versions that the
     /// key may not erase. It may name other places that the key can read.
-    fn kept_by_erasure(&self, named: &[&Place], versions: &[&Change]) -> Shape {
+    fn kept_by_erasure(&self, named: &[&Place], versions: &[&Change]) -> Vec<Entry<'a>> {
         let (tenant, mut entries) = (self.tenant, Vec::new());
         let stored = || versions.iter().filter(|it| tenant.stores(it) == Certainty::Yes);
         for place in tenant.places().filter(|it| !named.contains(it) && self.key.may_read(it)) {
@@ -115,10 +141,10 @@ impl<'a> Call<'a> {
             ] {
                 let entry =
                     fields! { "p": place.phext, "coordinate": &place.address, "reason": reason };
-                entries.push((Certainty::yes_or(is_required, Certainty::Maybe), entry));
+                entries.push((place, Certainty::yes_or(is_required, Certainty::Maybe), entry));
             }
         }
-        Shape::Set(entries, Order::Any)
+        entries
     }
 
     /// The versions that the key may read and that belong to the erasure, including current ones.

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod complete;
+mod erasure;
 
 use ranch_model::Setup;
 use ranch_model_store::access;
