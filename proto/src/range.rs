@@ -1,11 +1,11 @@
 //! Operations on many scrolls at once: their limits and their progress.
 
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::limit::Limit;
 use crate::schema::range_op::Kind;
 use crate::schema::range_progress::State;
-use crate::schema::{RangeCounts, RangeOp, RangeProgress, Splice, TextEdit};
+use crate::schema::{Idempotency, RangeCounts, RangeOp, RangeProgress, Splice, TextEdit};
 use crate::sizes::INLINE_MAX;
 
 /// Maximum scrolls that an operation changes atomically.
@@ -40,6 +40,16 @@ impl RangeOp {
             State::Deleting | State::Changing => JOB_SCROLLS_MAX,
             _ => ATOMIC_SCROLLS_MAX,
         })
+    }
+
+    /// The erasure that follows this deletion, and its identity. Shards store both.
+    #[must_use]
+    pub fn following_erasure(&self, deletion: &Idempotency) -> (Self, Idempotency) {
+        let (kind, key) = (Kind::EraseHistory.into(), [b"erasure", &deletion.key[..]].concat());
+        let (continues, erases_afterwards) = (false, false);
+        let op = Self { kind, recursive: true, continues, erases_afterwards, ..self.clone() };
+        let key = xxh3_128(&key).to_be_bytes().to_vec().into();
+        (op, Idempotency { key, content: deletion.content.clone() })
     }
 }
 

@@ -6,7 +6,7 @@
 use prost::Message as _;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{CommandResult, RangeCounts, RangeOp, RangeProgress};
+use ranch_proto::schema::{CommandResult, Op, RangeCounts, RangeOp, RangeProgress, op};
 use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::stage::STAGED_BYTES_MAX;
 use ranch_proto::{Command, CommandKind};
@@ -40,7 +40,11 @@ impl Need {
             scroll_bytes: INLINE_MAX + CHANGE_BYTES,
             ..Self::default()
         };
-        let whole = changing(command.ops().len() as u64, command.encoded_len() as u64);
+        // The result of an empty write does not show the length of the text that it has deleted.
+        let is_empty = |op: &&Op| op.kind() == op::Kind::Write && op.text.is_empty();
+        let unseen_bytes = command.ops().iter().filter(is_empty).count() as u64 * INLINE_MAX;
+        let whole =
+            changing(command.ops().len() as u64, command.encoded_len() as u64 + unseen_bytes);
         let announcing =
             |bytes: u64| Self { announced_bytes: bytes.min(STAGED_BYTES_MAX), ..whole };
         match &command.kind {

@@ -29,12 +29,12 @@ const RESERVE_MIN: u64 = 16 << 20;
 /// Bytes of room that each unmeasured byte needs. It goes to the log and to the state, and other
 /// leaders write to the same disks.
 const UNMEASURED_FACTOR: u64 = 4;
-/// Deletions that keep their texts may overdraw the reserve divided by this number. That is half
-/// the margin of the smallest tenant whose texts can add up to so much.
+/// Together, the deletions of refused tenants may overdraw the reserve divided by this number. That
+/// is half the margin of the smallest tenant whose texts can add up to so much.
 const OVERDRAFT_DIVISOR: u64 = 2 * RESERVE_DIVISOR;
-/// On a tiny disk, the overdraft still has these bytes, which a batch of expiries may need.
-const OVERDRAFT_MIN: u64 = 1 << 20;
-/// Time for which a leader remembers a tenant's last refusal, and an overdraft.
+/// On a tiny disk, they may overdraw these bytes. A batch of expiries can need a third of them.
+const OVERDRAFT_MIN: u64 = 2 << 20;
+/// Time for which a leader remembers a tenant's last refusal.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 /// Maximum tenants in a node's status.
 const REPORTED_MAX: usize = 5;
@@ -51,15 +51,13 @@ struct Ledger {
     writers: HashMap<String, Writer>,
     /// The sum of [`Writer::unmeasured_bytes`].
     unmeasured_bytes: u64,
-    overdraft: Option<Overdraft>,
 }
 
-/// What the deletions of refused tenants have taken. It lets them release locks and delete large
-/// files, and is forgiven once the disks have more room than at its beginning.
+/// What the deletions of a refused tenant have taken. It lets the tenant release locks and delete
+/// large files, and is forgiven only once the disks have more room than at its beginning.
 struct Overdraft {
     bytes: u64,
     room: u64,
-    since: Instant,
 }
 
 #[derive(Default)]
@@ -69,6 +67,7 @@ struct Writer {
     /// Bytes of its finished commands. They fade as the measurements of the disks catch up.
     recent_bytes: u64,
     refused_at: Option<Instant>,
+    overdraft: Option<Overdraft>,
 }
 
 /// Counts an admitted command as in progress.
@@ -91,6 +90,10 @@ pub(crate) struct Permit<'a> {
 impl Writer {
     fn unmeasured_bytes(&self) -> u64 {
         self.pending_bytes + self.recent_bytes
+    }
+
+    fn overdrawn_bytes(&self) -> u64 {
+        self.overdraft.as_ref().map_or(0, |it| it.bytes)
     }
 
     fn was_refused(&self) -> bool {
@@ -136,13 +139,15 @@ impl DiskShares {
         }
 
         let mut ledger = self.ledger.lock();
-        let Ledger { writers, unmeasured_bytes, overdraft } = &mut *ledger;
-        overdraft.take_if(|it| room > it.room || it.since.elapsed() >= REMEMBERED_FOR);
-        let credit = (self.admission.disk().reserve_bytes() / OVERDRAFT_DIVISOR).max(OVERDRAFT_MIN);
-        let credit = credit.saturating_sub(overdraft.as_ref().map_or(0, |it| it.bytes));
-        let is_overdraft = is_deletion && !fits(bytes, spare) && credit > spare;
-        let (spare, count) = (if is_overdraft { credit } else { spare }, writers.len() as u64 + 1);
+        let Ledger { writers, unmeasured_bytes } = &mut *ledger;
+        let (may_overdraw, count) = (is_deletion && !fits(bytes, spare), writers.len() as u64 + 1);
+        let overdrawn = may_overdraw.then(|| writers.values().map(Writer::overdrawn_bytes).sum());
         let writer = writers.entry(command.tenant.clone()).or_default();
+        let of_others = overdrawn.map(|all: u64| all - writer.overdrawn_bytes());
+        writer.overdraft.take_if(|it| room > it.room);
+        let credit = of_others
+            .map_or(0, |bytes| self.credit(bytes).saturating_sub(writer.overdrawn_bytes()));
+        let (is_overdraft, spare) = (credit > spare, spare.max(credit));
         let limit = need.scrolls_within(spare).filter(|_| bytes > spare);
         if let Some((op, limit)) = command.range_op_mut().zip(limit) {
             (op.limit, bytes) = (limit, spare);
@@ -154,8 +159,7 @@ impl DiskShares {
         // Slower writers do not wait for the bytes of a flood.
         let unmeasured = (*unmeasured_bytes).min((writer.unmeasured_bytes() + bytes) * count);
         if is_overdraft {
-            overdraft.get_or_insert(Overdraft { bytes: 0, room, since: Instant::now() }).bytes +=
-                bytes;
+            writer.overdraft.get_or_insert(Overdraft { bytes: 0, room }).bytes += bytes;
         } else if bytes > 0 && unmeasured * UNMEASURED_FACTOR > room.saturating_sub(margin / 2) {
             let detail = "the tenant writes faster than the free disk space is measured".to_owned();
             return Err(ShardError::Overloaded { detail });
@@ -172,6 +176,12 @@ impl DiskShares {
             kind: command.range_op().map_or_default(RangeOp::kind),
             refusal: limit.map(|_| refusal),
         })
+    }
+
+    /// The bytes that a tenant may overdraw: half of what the others have left.
+    fn credit(&self, overdrawn_by_others: u64) -> u64 {
+        let all = (self.admission.disk().reserve_bytes() / OVERDRAFT_DIVISOR).max(OVERDRAFT_MIN);
+        all.saturating_sub(overdrawn_by_others) / 2
     }
 
     /// Lets the deletion of a tenant without history copy nothing.
@@ -205,7 +215,8 @@ impl DiskShares {
         let mut ledger = self.ledger.lock();
         ledger.writers.retain(|_, writer| {
             writer.recent_bytes = writer.recent_bytes / 4 * 3;
-            writer.unmeasured_bytes() > 0 || writer.was_refused()
+            writer.overdraft.take_if(|it| self.admission.least_room() > it.room);
+            writer.unmeasured_bytes() > 0 || writer.was_refused() || writer.overdraft.is_some()
         });
         ledger.unmeasured_bytes = ledger.writers.values().map(Writer::unmeasured_bytes).sum();
     }
@@ -251,11 +262,10 @@ impl Drop for Permit<'_> {
         let Some(shares) = self.shares else { return };
         let mut ledger = shares.ledger.lock();
         ledger.unmeasured_bytes = ledger.unmeasured_bytes.saturating_sub(self.unused_bytes);
-        if let Some(writer) = ledger.writers.get_mut(&self.tenant) {
-            writer.pending_bytes -= self.bytes;
-            writer.recent_bytes += self.bytes - self.unused_bytes;
-        }
-        if let Some(overdraft) = ledger.overdraft.as_mut().filter(|_| self.is_overdraft) {
+        let Some(writer) = ledger.writers.get_mut(&self.tenant) else { return };
+        writer.pending_bytes -= self.bytes;
+        writer.recent_bytes += self.bytes - self.unused_bytes;
+        if let Some(overdraft) = writer.overdraft.as_mut().filter(|_| self.is_overdraft) {
             overdraft.bytes = overdraft.bytes.saturating_sub(self.unused_bytes);
         }
     }

@@ -313,7 +313,7 @@ pub enum ApiError {
     NoteOutOfScope { note: String },
     #[error("cannot undo this, because {coordinate:?} has changed again since then")]
     ChangedLater { coordinate: String },
-    #[error("the operation was cancelled")]
+    #[error("the operation was cancelled: on request, or because its key or the disk space ended")]
     Cancelled,
     #[error("there is no such operation, or it has ended more than 10 minutes ago")]
     NoOperation,

@@ -223,8 +223,8 @@ impl Operation {
             return Err(ApiError::CannotErase);
         }
         let idempotency = self.idempotency(call, caller)?;
-        self.op.discards_texts =
-            self.erases && call.app.directory().read().allows(Feature::DiskRefusals);
+        let is_joined = self.erases && call.app.directory().read().allows(Feature::DiskRefusals);
+        (self.op.discards_texts, self.op.erases_afterwards) = (is_joined, is_joined);
         if let Err(error) = self.prepare(call, caller).await {
             let mut progress = self.make_final(call, caller, &idempotency, error).await?;
             operations::check_retention(call, caller, &mut progress);
@@ -238,11 +238,10 @@ impl Operation {
         // The request that continues a move with links must plan it again, so it is answered late.
         let interval = if planner.is_some() { links::PLANNING_TIMEOUT } else { PROGRESS_INTERVAL };
         let until = reports_progress.then(|| Instant::now() + interval);
-        let mut progress =
-            self.follow(call, caller, idempotency.clone(), planner.as_mut(), until).await?;
         if self.erases && !self.op.dry_run {
-            return Box::pin(self.erase_deleted(call, caller, idempotency, &progress, until)).await;
+            return Box::pin(self.delete_and_erase(call, caller, idempotency, until)).await;
         }
+        let mut progress = self.follow(call, caller, idempotency, planner.as_mut(), until).await?;
         operations::check_retention(call, caller, &mut progress);
         if let Some(other) = self.other_reading.as_ref().filter(|it| it.is_ruled_out)
             && !progress.is_running()
@@ -257,23 +256,32 @@ impl Operation {
         Ok(RangeReport { links, ..range_report::report(&progress, dry_run)? })
     }
 
-    /// Erases the history of the pattern once the deletion has ended. This is a second operation
-    /// with its own idempotency key, so a retry finds the deletion done, and continues here.
-    async fn erase_deleted(
+    /// Follows a deletion, and then the erasure that the shard has begun after it. Below
+    /// `Feature::DiskRefusals`, this request begins the erasure.
+    async fn delete_and_erase(
         mut self,
         call: &Call<'_>,
         caller: &Caller,
-        Idempotency { key, content }: Idempotency,
-        deletion: &RangeProgress,
+        mut idempotency: Idempotency,
         until: Option<Instant>,
     ) -> Result<RangeReport, ApiError> {
-        let deleted =
-            RangeReport { undoable: Some(false), ..range_report::report(deletion, false)? };
+        let deletion = match self.follow(call, caller, idempotency.clone(), None, until).await {
+            Err(ApiError::Forward(ForwardError::DiskShareUsed { .. }) | ApiError::Cancelled)
+                if !self.op.discards_texts =>
+            {
+                let reason = "the deletion was refused or cancelled. On a full disk, a large \
+                              folder needs cluster version 11: run `ranch upgrade --finish`, or \
+                              erase smaller folders";
+                return Err(ApiError::NotNow { reason: reason.to_owned() });
+            }
+            deletion => deletion?,
+        };
+        let deleted = range_report::report(&deletion, false)?;
+        let deleted = RangeReport { undoable: Some(false), ..deleted };
         if deletion.is_running() {
             return Ok(deleted);
         }
-        (self.op.kind, self.op.recursive) = (Kind::EraseHistory.into(), true);
-        let idempotency = Idempotency { key: hash([b"erasure", &key]), content };
+        (self.op, idempotency) = self.op.following_erasure(&idempotency);
         let erased = match self.follow(call, caller, idempotency, None, until).await {
             // As for any deletion, it is no error if nothing matches.
             Err(ApiError::NoSource { .. }) => return Ok(deleted),

@@ -99,6 +99,17 @@ async fn one_request_deletes_a_folder_and_erases_its_history() {
 }
 
 #[tokio::test]
+async fn a_deletion_discards_nothing_if_its_erasure_would_be_refused() {
+    let script = "write 2/x first; write 2.1.1/1.1.1/1.1.1 gone; rm 2.1.1/1.1.1/1.1.1";
+    let (_router, client) = after(script).await;
+    for dry_run in [true, false] {
+        let request = format!("DELETE delete/2?recursive=true&erase=true&dry_run={dry_run}");
+        assert_eq!(send(&client, &request).await.status, 409);
+    }
+    send(&client, "GET read/2/x").await.is(200, "first");
+}
+
+#[tokio::test]
 async fn any_name_of_a_scroll_erases_the_versions_under_all_names() {
     let script = "write x/a secret1; append x/a 2; mv x/ y/; write y/a secret3; mv y/a x/a; \
                   POST move?from=x/a&to=z&to_p=other; write z?p=other public";
@@ -133,6 +144,32 @@ async fn other_scrolls_keep_their_versions_at_the_same_addresses() {
     assert_gone(&client, &["a", "b", "c"]).await;
     assert_eq!(texts(&client, "a").await, "after2 after1 before");
     assert_eq!(texts(&client, "c").await, "public replaced");
+}
+
+#[tokio::test]
+async fn a_replaced_scroll_keeps_a_text_with_which_the_erased_one_begins() {
+    let moved = "write a my; append a own; write x myownsecret; mv x a";
+    let restored = "write a myownsecret; mv a x; write a my; append a own";
+    let since = Feature::SeparateTexts.since();
+    for (script, revision) in [
+        (moved.to_owned(), 2),
+        (format!("{restored}; POST restore/a?at=1"), 5),
+        (format!("{restored}; POST restore/a?at=1&recursive=true"), 5),
+    ] {
+        // Entries of the earlier version must keep their effect.
+        for (version, status) in [(since - 1, 410), (since, 200)] {
+            let (router, client) = Router::with_client(WILL).await;
+            router.shards.state.lock().entry_version = Some(version);
+            run(&client, &format!("{script}; mv a b; write b public")).await;
+            assert!(erase(&client, "b").await.contains("a other-versions"), "{script}");
+            assert_gone(&client, &["a", "b", "x"]).await;
+            let read = send(&client, &format!("GET read/a?at={revision}")).await;
+            assert_eq!(read.status, status, "{script}");
+            if version == since {
+                assert_eq!(texts(&client, "a").await, "myown my", "{script}");
+            }
+        }
+    }
 }
 
 #[tokio::test]

@@ -19,7 +19,6 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use progress::Step;
 use prost::Message as _;
-use ranch_proto::Command;
 use ranch_proto::command::Reads;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::range::ATOMIC_SCROLLS_MAX;
@@ -28,6 +27,7 @@ use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     CancelOperation, CommandResult, OpResult, OpStatus, RangeOp, RangeProgress,
 };
+use ranch_proto::{Command, CommandKind};
 
 use super::dedup::DedupWindow;
 use super::idempotency_keys::{IdempotencyKeys, KeyRow, Lookup, key_of};
@@ -186,8 +186,28 @@ impl RangeHandler<'_> {
             self.finish(command, running, time, batch)?;
         } else {
             progress = self.finish(command, progress, time, batch)?;
+            if op.erases_afterwards && !op.dry_run {
+                self.begin_erasure(command, op, progress.revision, time, batch)?;
+            }
         }
         Ok(answer(progress))
+    }
+
+    /// Stores the erasure that follows a deletion, so that the leader runs it without the client.
+    fn begin_erasure(
+        &self,
+        command: &Command,
+        deletion: &RangeOp,
+        revision: u64,
+        time: EntryTime,
+        batch: &mut ApplyBatch,
+    ) -> Result<(), StateError> {
+        let Some(idempotency) = &command.retry.idempotency else { return Ok(()) };
+        let (op, idempotency) = deletion.following_erasure(idempotency);
+        let (_, progress) = progress::begin(&op, None, revision);
+        let erasure = command.with_kind(CommandKind::Range(Box::new(op)));
+        let erasure = erasure.with_idempotency(Some(idempotency));
+        self.operations.begin(&erasure, Some(&progress), time.stamp_ms, batch)
     }
 
     /// Ends an operation between two of its commands.

@@ -4,7 +4,7 @@ use ranch_proto::limit::{Limit, lower_on_this_thread};
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
-use ranch_proto::schema::{CancelOperation, ListOperations, RangeProgress};
+use ranch_proto::schema::{CancelOperation, ListOperations, RangeOp, RangeProgress};
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_proto::{Command, CommandKind, RequestId};
 use ranch_store::is_postponed;
@@ -176,5 +176,25 @@ fn the_leader_takes_over_an_operation_of_cluster_version_5() {
     let done = std::iter::from_fn(|| continue_operation(&mut leader)).last().unwrap();
     assert_eq!((done.done.unwrap().created, done.undo_at, done.undoable), (4, 4, None));
     assert_eq!(paths(&leader, None), "b/n0 b/n1 b/n2 b/n3");
+    leader.assert_clean_and_replicated();
+}
+
+#[test]
+fn an_erasing_deletion_copies_nothing_and_leaves_its_erasure_to_the_leader() {
+    let mut leader = Leader::new();
+    let first = leader.change(write("a/note", &"1".repeat(3_000)));
+    leader.change(write("a/note", &"2".repeat(3_000)));
+    let before = leader.usage().history_bytes;
+    let flags = |op: &mut RangeOp| (op.discards_texts, op.erases_afterwards) = (true, true);
+    leader.run(&range(Kind::Delete, "a/", flags));
+    assert!(leader.usage().history_bytes < before + 1_000 && !leader.is_dropped("a/note", first));
+
+    leader.fail_over();
+    let operations = leader.replica.reader().operations();
+    let [id] = operations.ids(TENANT)[..] else { panic!("no erasure is running") };
+    while let Some(next) = operations.next_command(TENANT, &id, RequestId::random()).unwrap() {
+        leader.propose(&next);
+    }
+    assert!(leader.is_dropped("a/note", first));
     leader.assert_clean_and_replicated();
 }

@@ -13,6 +13,7 @@ use ranch_proto::range::PREVIEW_SCROLLS_MAX;
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::job::Phase;
 use ranch_proto::schema::range_op::Kind;
+use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::step_plan::Action;
 use ranch_proto::schema::{
     CarriedVersion, Difference, Job, JobCursor, PlannedChanges, PlannedItem, RangeOp,
@@ -31,7 +32,7 @@ use crate::history::past::Past;
 use crate::keys;
 use crate::shard::range::plan::{self, Item, Plan, Planner, Refusal, Slice};
 use crate::shard::range::progress::{self, Step};
-use crate::shard::range::{edits, rename};
+use crate::shard::range::{edits, erasure, rename};
 
 pub(super) struct RangePlanner {
     /// The command without its links and its list, and the operation with them.
@@ -52,6 +53,8 @@ struct Check {
     position: Option<RangeProgress>,
     /// Has only the items for the preview and for the edits.
     plan: Plan,
+    /// The check of the erasure that follows a deletion, which also covers deleted scrolls.
+    erasure: Option<RangeProgress>,
 }
 
 /// What the planner decides of a step: its changes, their work, and the result if it is the last.
@@ -143,6 +146,16 @@ impl Phases {
     /// Checks the next scrolls. Returns the result of a job that changes nothing.
     fn check_slice(&mut self, step: &Step<'_>) -> Result<Option<RangeProgress>, StateError> {
         let start = self.cursor.position.as_mut().ok_or(MALFORMED)?;
+        if step.is_first && step.op.erases_afterwards {
+            let checked = self.check.erasure.get_or_insert_with(|| start.clone());
+            if checked.state() == State::Checking {
+                erasure::check_folder(step, checked)?;
+                let is_refused = matches!(checked.state(), State::OutOfScope | State::Ambiguous);
+                return Ok(
+                    is_refused.then(|| RangeProgress { state: checked.state, ..start.clone() })
+                );
+            }
+        }
         if step.is_first && self.check.position.is_none() {
             start.into_folder = rename::enters_folder(step.past, step.op)?;
         }

@@ -70,22 +70,31 @@ pub(super) fn erase(
     remove(executor, step, found, Target::Scroll(named), progress, batch)
 }
 
+/// Checks the next addresses of a recursive erasure, without erasing anything.
+pub(crate) fn check_folder(
+    step: &Step<'_>,
+    progress: &mut RangeProgress,
+) -> Result<(), StateError> {
+    let Ok(pattern) = Pattern::from_wire(&step.op.from) else {
+        progress.set_state(State::NoSource);
+        return Ok(());
+    };
+    Folder::read(step, &pattern, progress.after.clone())?.check(progress)
+}
+
 fn erase_folder(
     executor: &mut ScrollExecutor,
     step: &Step<'_>,
     progress: &mut RangeProgress,
     batch: &mut ApplyBatch,
 ) -> Result<(), StateError> {
-    let Ok(pattern) = Pattern::from_wire(&step.op.from) else {
-        progress.set_state(State::NoSource);
+    if progress.state() == State::Checking {
+        check_folder(step, progress)?;
+    }
+    let (State::Changing, Ok(pattern)) = (progress.state(), Pattern::from_wire(&step.op.from))
+    else {
         return Ok(());
     };
-    if progress.state() == State::Checking {
-        Folder::read(step, &pattern, progress.after.clone())?.check(progress)?;
-    }
-    if progress.state() != State::Changing {
-        return Ok(());
-    }
     let mut folder = Folder::read(step, &pattern, progress.after.clone())?;
     let (named, began) = (step.past.key_of_part(&progress.after), progress.undo_at);
     let erasure = progress.erasure.get_or_insert_default();
