@@ -239,8 +239,7 @@ fn write_words(code: &Code, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Code::BadSuccessor(()) => write!(
             f,
             "the successor must be another valid key that an operator has added to this tenant, \
-             with the same role, scope and rights (--manage-keys, --erase-history), or without any \
-             restriction"
+             with the same role, scope and right to manage keys, or without any restriction"
         ),
         Code::ChildOutlivesSuccessor(id) => write!(
             f,

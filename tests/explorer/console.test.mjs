@@ -59,6 +59,7 @@ test('a tenant from its creation to its deletion, by keyboard', { skip }, async 
   assert.equal(await statusOf(scoped, 'read/shared/a?p=notes'), 403);
   const row = page.getByRole('row').filter({ hasText: label });
   assert.match(await row.innerText(), /notes: agents\/anna\//);
+  assert.match(await row.innerText(), /May not create keys\.\s+May not erase history/);
   assert.deepEqual(await violations(page), []);
 
   const notes = await open('#notes', scoped);

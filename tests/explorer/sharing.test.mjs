@@ -78,7 +78,7 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   await keys.selectOption({ index: 1 });
   await page.getByText('You are signed in with this key.').waitFor();
   await page.getByText(/This deletes \d+ notes/).waitFor();
-  await keys.selectOption({ label: `gardener (${id})` });
+  await keys.selectOption({ label: `“gardener” (${id})` });
   await page.getByText(`Changes by “gardener” (${id}) to undo: 1 note`).waitFor();
   assert.match(
     await page.locator('.preview').innerText(),
@@ -96,7 +96,7 @@ test('recent changes name an agent, whose work is undone after a preview', { ski
   await page.reload();
   await page.locator('.changes li', { hasText: 'by you' }).first().waitFor();
   await tap(page, 'Undo a key’s changes…');
-  await keys.selectOption({ label: `gardener (${id})` });
+  await keys.selectOption({ label: `“gardener” (${id})` });
 });
 
 /** @param {object} scope @returns {Promise<string>} a key that can write only there */

@@ -56,10 +56,7 @@ test('child keys need no admin key', async () => {
   await agent.write('a/b', 'hay');
   await assert.rejects(agent.write('b', 'hay'), OutOfScopeError);
   const { secret, ...reader } = await agent.addChildKey(`${phext}-reader`, { role: 'ro' });
-  assert.deepEqual(
-    [reader.parent, reader.managesKeys, child.managesKeys],
-    [child.id, false, true],
-  );
+  assert.deepEqual([reader.parent, reader.managesKeys, child.managesKeys], [child.id, false, true]);
   assert.deepEqual(await agent.childKeys(), [reader]);
   assert.equal((await new Ranch({ key: secret, phext }).snapshot()).entries.length, 1);
   for (const mistake of [phext, child.secret]) {

@@ -81,6 +81,21 @@ impl KeyRecord {
         (!listed.is_empty()).then_some(WriteExceptions { rules: listed })
     }
 
+    /// Whether this key protects everything that a descendant's rules allow to write.
+    pub fn protects_all_of(&self, descendant: &Self) -> bool {
+        if !self.has_mixed_rules() || descendant.write_rules().next().is_none() {
+            return false;
+        }
+        let (own, given) = (Parsed::all(&self.scope), Parsed::all(&descendant.scope));
+        let protecting = protecting(&own);
+        given.iter().filter(|it| it.writes()).all(|rule| {
+            protecting.iter().any(|outer| {
+                let mut reopening = own.iter().filter(|it| it.writes() && outer.encloses(it));
+                outer.encloses(rule) && !reopening.any(|it| it.pattern.may_overlap(&rule.pattern))
+            })
+        })
+    }
+
     /// Checks that a new child key protects what this request for it protects. Its rules cannot if
     /// a protecting rule reaches beyond a writable rule of the parent.
     pub fn check_protection(&self, child: &Self) -> Result<(), ChildKeyError> {

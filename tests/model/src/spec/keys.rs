@@ -107,13 +107,16 @@ impl Key {
         if !read_only.iter().all(|one| writable.iter().all(|other| one.is_comparable(other))) {
             return Err(Stop::Unspecified("a read-only rule may lie inside a writable one"));
         }
-        let is_repeated =
-            |rule: &ScopeRule| read_only.iter().any(|it| it.is_inside(rule) && rule.is_inside(it));
-        let has_write_rule = scope.is_none() || !writable.iter().copied().all(is_repeated);
+        // The key does not get a writable rule that is repeated as read-only.
+        let is_overruled = |rule: &&ScopeRule| {
+            rule.may_write && read_only.iter().any(|it| it.is_inside(rule) && rule.is_inside(it))
+        };
+        let kept: Vec<_> = rules.iter().filter(|it| !is_overruled(it)).cloned().collect();
+        let has_write_rule = scope.is_none() || kept.iter().any(|it| it.may_write);
         Ok(Self {
             may_write: grant.may_write && has_write_rule,
             manages_keys: grant.may_write && scope.is_none(),
-            scopes: scope.into_iter().collect(),
+            scopes: scope.is_some().then_some(kept).into_iter().collect(),
             patterns: grant.scope.iter().flatten().filter_map(|it| it.pattern.clone()).collect(),
             ..Self::owner()
         })

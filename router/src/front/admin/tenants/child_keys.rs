@@ -61,10 +61,7 @@ pub async fn add(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Res
     let action = match new.expires_at.as_deref().map(keys::expiry).transpose() {
         Ok(expires_ms) => {
             let request = KeyRecord { expires_ms, ..request };
-            let decide = |it: &Directory| {
-                request.check_protection(&child_key::add(it, &request, date::now_ms())?.key)
-            };
-            let checked = check(call, decide).await;
+            let checked = check(call, |it| decide(it, &request)).await;
             checked.map(|()| Action::AddChildKey(request))
         }
         Err(error) => Err(error),
@@ -119,6 +116,15 @@ fn label(call: &Call<'_>, caller: &Caller, label: String) -> Result<String, ApiE
         return Err(keys::MISLEADING_LABEL);
     }
     keys::label(label)
+}
+
+/// The meta group's rules for a new key, and those about protected scrolls, which it does not know.
+fn decide(directory: &Directory, request: &KeyRecord) -> Result<(), ChildKeyError> {
+    let key = child_key::add(directory, request, date::now_ms())?.key;
+    if directory.ancestors(&key).any(|it| it.protects_all_of(&key)) {
+        return Err(ChildKeyError::ReadOnly);
+    }
+    request.check_protection(&key)
 }
 
 /// Predicts the meta group's decision. A refusal counts only if the router's copy is current.
