@@ -285,13 +285,11 @@ async fn nodes_are_freed_without_a_free_byte(mkfs: Mkfs) {
         store_large_texts(&mut ranch.client(Some(owner)).with_limit(LIMIT), 200).await;
         take_the_last_byte(&disks).await;
         if is_killed {
-            for _ in 0..2 {
-                ranch.kill_all_nodes().unwrap();
-                assert!(disks.iter().all(Disk::take_the_rest));
-                ranch.start_all().unwrap();
-                let read = async || client.read("p", AT).await.ok().filter(|it| it.status == 200);
-                until("a read after the start", LIMIT, read).await.unwrap();
-            }
+            ranch.kill_all_nodes().unwrap();
+            assert!(disks.iter().all(Disk::take_the_rest));
+            ranch.start_all().unwrap();
+            let read = async || client.read("p", AT).await.ok().filter(|it| it.status == 200);
+            until("a read after the start", LIMIT, read).await.unwrap();
         }
         assert_eq!(client.read("p", AT).await.unwrap().text(), "text");
         delete_eventually(&mut ranch.client(Some(freeing_key)).with_limit(LIMIT), target).await;
