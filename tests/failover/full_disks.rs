@@ -286,7 +286,9 @@ async fn nodes_are_freed_without_a_free_byte(mkfs: Mkfs) {
         take_the_last_byte(&disks).await;
         if is_killed {
             ranch.kill_all_nodes().unwrap();
-            assert!(disks.iter().all(Disk::take_the_rest));
+            // The file system frees the temporary files of killed processes with a delay.
+            let is_taken = async || disks.iter().all(Disk::take_the_rest).then_some(());
+            until("the disks to stay full", LIMIT, is_taken).await.unwrap();
             ranch.start_all().unwrap();
             let read = async || client.read("p", AT).await.ok().filter(|it| it.status == 200);
             until("a read after the start", LIMIT, read).await.unwrap();
