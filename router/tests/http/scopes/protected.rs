@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::add_key;
 use crate::child_keys::create;
-use crate::support::{Client, Router, WILL, send, succeed};
+use crate::support::{ADMIN, Client, Router, WILL, send, succeed};
 
 fn scope() -> Value {
     json!([{"in": "n/"}, {"in": "n/diary/", "role": "ro"}, {"in": "n/diary/inbox/"}, {"in": "o/"}])
@@ -97,7 +97,12 @@ async fn descendants_keep_the_protection() {
     let body = json!({"label": "parent", "scope": scope, "manages_keys": true});
     let (parent, _) = create(&router, &will, body).await;
     for folder in ["*", "n/", "n/diary/", "n/diary/may/", "n/*/may/"] {
-        let body = json!({"label": "child", "scope": [{"in": folder}], "manages_keys": true});
+        if folder.contains("diary") {
+            let only = json!({"label": "child", "scope": [{"in": folder}]});
+            parent.post("/api/v2/keys", only.to_string()).await.says(403, "role ro");
+        }
+        let scope = json!([{"in": folder}, {"in": "other/"}]);
+        let body = json!({"label": "child", "scope": scope, "manages_keys": true});
         let (child, _) = create(&router, &parent, body).await;
         let (grandchild, _) = create(&router, &child, json!({"label": folder})).await;
         for key in [&child, &grandchild] {
@@ -105,6 +110,25 @@ async fn descendants_keep_the_protection() {
             assert!(!may_write(key, "n/work/may/pin").await, "{folder}");
             assert_eq!(may_write(key, "n/work/may/a").await, !folder.contains("diary"), "{folder}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_successor_must_keep_the_protection() {
+    let router = Router::with_client(WILL).await.0;
+    let (admin, keys) = (router.client(ADMIN), "admin/tenants/will/keys");
+    let add =
+        async |body: Value| admin.post(&format!("/api/v2/{keys}"), body.to_string()).await.json();
+    let body = json!({"scope": scope(), "manages_keys": true});
+    let (old, same, wide) = (add(body.clone()).await, add(body).await, add(json!({})).await);
+    let parent = router.client(old["api_key"].as_str().unwrap());
+    let body = json!({"label": "child", "scope": [{"in": "n/diary/"}]});
+    let (child, _) = create(&router, &parent, body).await;
+    for (heir, status) in [(wide, 409), (same, 200)] {
+        let [old, heir] = [&old, &heir].map(|key| key["key_id"].as_str().unwrap());
+        let response = send(&admin, &format!("DELETE {keys}/{old}?successor={heir}")).await;
+        assert_eq!(response.status, status);
+        assert!(!may_write(&child, "n/diary/a").await);
     }
 }
 

@@ -2,6 +2,8 @@
 //! several, so that one can be replaced without an interruption. Admin keys use the same functions
 //! with an empty tenant id.
 
+use std::iter::once;
+
 use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::keys::{
@@ -158,7 +160,12 @@ pub(crate) async fn remove(
     let (tenant, key_id) = (owner.to_owned(), key_id.to_owned());
     let action = match call.query.get("successor").map(str::to_owned) {
         None => Action::RemoveKey(RemoveKey { tenant, key_id, forget: false }),
-        Some(successor) => Action::ReplaceKey(ReplaceKey { tenant, key_id, successor }),
+        Some(successor) => {
+            call.app.catch_up().await?;
+            let request = ReplaceKey { tenant, key_id, successor };
+            check_successor(&call.app.directory().read(), &request)?;
+            Action::ReplaceKey(request)
+        }
     };
     let result = change_directory(call, action.into(), audit_name, owner).await?;
     let descendants = result.descendants.clone();
@@ -168,6 +175,24 @@ pub(crate) async fn remove(
         Err(ApiError::Exists { reason }) => Err(ApiError::NotNow { reason }),
         Err(error) => Err(error),
     }
+}
+
+/// Descendants get the protection of read-only rules from their ancestors, so it must outlast them.
+fn check_successor(directory: &Directory, request: &ReplaceKey) -> Result<(), ApiError> {
+    let find = |id: &str| directory.keys_of(&request.tenant).find(|key| key.key_id == id);
+    let Some((key, heir)) = find(&request.key_id).zip(find(&request.successor)) else {
+        return Ok(());
+    };
+    let (lineage, kept) = (once(key).chain(directory.ancestors(key)), heir.write_exceptions());
+    let mut exceptions = lineage.filter_map(KeyRecord::write_exceptions);
+    if exceptions.all(|it| Some(&it) == kept.as_ref())
+        || directory.descendants(key).all(|it| it.revoked)
+    {
+        return Ok(());
+    }
+    let reason = "the successor would let the key's descendants write scrolls that a read-only \
+                  rule protects: name one with the same scope, or none";
+    Err(ApiError::NotNow { reason: reason.to_owned() })
 }
 
 pub(super) fn key_info(directory: &Directory, key: &KeyRecord) -> Key {
