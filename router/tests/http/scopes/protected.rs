@@ -107,8 +107,8 @@ async fn descendants_keep_the_protection() {
         let (grandchild, _) = create(&router, &child, json!({"label": folder})).await;
         for key in [&child, &grandchild] {
             assert!(!may_write(key, "n/diary/may/a").await, "{folder}");
-            assert!(!may_write(key, "n/work/may/pin").await, "{folder}");
-            assert_eq!(may_write(key, "n/work/may/a").await, !folder.contains("diary"), "{folder}");
+            assert!(!may_write(key, "n/farm/may/pin").await, "{folder}");
+            assert_eq!(may_write(key, "n/farm/may/a").await, !folder.contains("diary"), "{folder}");
         }
     }
 }
