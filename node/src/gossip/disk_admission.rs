@@ -15,7 +15,7 @@ use prost::Message as _;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{AppendRequest, DiskStatus, Gossip, Op, op, patch_tenant, range_op};
 use ranch_proto::{Command, CommandKind, GroupId, NodeId, ShardError};
-use ranch_raft::log::LogStore;
+use ranch_raft::log::{LogOptions, LogStore};
 use ranch_store::StateStore;
 
 use crate::storage::disk::{Disk, Level};
@@ -160,7 +160,11 @@ impl DiskAdmission {
     fn update_own_room(&self) {
         let mut room = self.disk.room_bytes();
         if room < AMPLE_BYTES {
-            room = room.saturating_sub(self.store.unflushed_bytes());
+            // The log allocates a whole segment at a time, which can exceed a tenant's margin. So
+            // the next one counts as far as the current one is written.
+            let segment = LogOptions::default().segment_bytes;
+            let written = (2 * segment).saturating_sub(self.log.allocated_bytes()).min(segment);
+            room = room.saturating_sub(self.store.unflushed_bytes() + written);
         }
         let dropped_bits = room.bit_width().saturating_sub(ROOM_BITS);
         self.set_room(self.node, Some(room >> dropped_bits << dropped_bits));

@@ -94,7 +94,8 @@ fn flooding_tenants_leave_others_their_room_and_history() {
         }
         sleep(BRIEFLY).await;
         let room = free.get().saturating_sub(RESERVE_MB / 2 * MIB);
-        assert!((MIB..4 * MIB).contains(&room), "the floods have left {room} bytes");
+        // Beside their margins, they leave up to 4 MiB for the log's next segment.
+        assert!((MIB..8 * MIB).contains(&room), "the floods have left {room} bytes");
         flood(ranch, &ann, &free).await;
         ranch.call(cat.append("second;")).await;
 
