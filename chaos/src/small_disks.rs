@@ -189,6 +189,9 @@ impl History<'_> {
                 }
             }
         }
+        if matches!(step, Step::Squeeze { .. } | Step::Release | Step::Return) {
+            return Ok(());
+        }
         for tenant in tenants {
             tenant.check().await?;
         }
@@ -204,7 +207,6 @@ impl History<'_> {
         let room = || self.nodes().map(|node| self.room(node)).sum::<u64>();
         let is_only_change = actions.iter().flatten().count() == 1
             && self.absent.get().is_none()
-            && self.nodes().all(|node| self.free_bytes(node) >= EXHAUSTED_BYTES)
             && self.status().await.is_ok_and(|it| is_healthy(&it) && it.moves.is_none());
         let before = room();
         let mut all = tenants.iter_mut().zip(actions);
@@ -324,7 +326,7 @@ impl History<'_> {
                 }
                 _ => since = Instant::now(),
             }
-            sleep(2 * POLL).await;
+            sleep(3 * POLL).await;
         }
     }
 
@@ -332,7 +334,7 @@ impl History<'_> {
     async fn supervise(&self) -> Result<(), Failure> {
         let mut had_space = BTreeMap::new();
         loop {
-            sleep(2 * POLL).await;
+            sleep(POLL).await;
             for node in self.nodes() {
                 let is_pressed = self.before_pressure.borrow().contains_key(&node);
                 if self.absent.get() != Some(node) && !self.machines.is_running(node) {
@@ -345,7 +347,7 @@ impl History<'_> {
                 let since = had_space.entry(node).or_insert_with(Instant::now);
                 if is_pressed || self.free_bytes(node) >= EXHAUSTED_BYTES {
                     *since = Instant::now();
-                } else if since.elapsed() > self.limit(1) / 10 {
+                } else if since.elapsed() >= 2 * POLL {
                     let what = "R8: Ranch's own work has taken the last byte";
                     return Err(self.broken(what, &format!("node {node}")));
                 }

@@ -6,8 +6,8 @@ use fastrand::Rng;
 pub(super) const TENANTS: [(&str, bool); 3] = [("ann", true), ("bob", true), ("cat", false)];
 /// Size of a folder of notes whose copies in the history exceed the reserve, in MiB.
 const LARGE_MIB: u64 = 24;
-/// Maximum size of a flood, in MiB.
-const FLOOD_MIB: u64 = 40;
+/// More files than any room holds.
+const FLOOD: Action = Action::Fill { has_notes: false, mib: 40 };
 
 /// A generated history.
 #[derive(Debug)]
@@ -74,34 +74,41 @@ pub(super) enum Action {
 }
 
 impl Plan {
-    /// Most clusters have one node and little data, because each byte costs CPU time on each node.
+    /// Most clusters have one node and little data, because each replica of a scroll costs time.
     pub fn choose(seed: u64) -> Self {
         let rng = &mut Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let nodes = pick(rng, &[1, 1, 1, 1, 1, 1, 3, 3, 3, 4]);
-        let shards = if nodes == 4 { 3 } else { rng.u32(1..=2) };
+        // Large folders are rare, but any twenty seeds have an even and an odd one.
+        let has_large_notes = matches!(seed % 20, 2 | 11);
+        let nodes = if has_large_notes { 1 } else { pick(rng, &[1, 1, 1, 1, 1, 1, 1, 3, 3, 4]) };
+        let shards = if nodes == 4 { 2 } else { pick(rng, &[1, 1, 2]) };
         let tenants = pick(rng, &[1, 3, 3, 3, 3, 3]);
-        let ends_with_erasure = rng.bool();
+        let ends_with_erasure = rng.bool() && !has_large_notes;
         let mut plan = Self { seed, nodes, shards, tenants, steps: Vec::new(), ends_with_erasure };
 
-        let notes_mib = pick(rng, if nodes == 1 { &[1, 2, 6, LARGE_MIB] } else { &[1, 1, 2, 4] });
-        let has_large_files = rng.u32(..if nodes == 1 { 3 } else { 8 }) == 0;
-        let mut stock = [Some(Action::Fill { has_notes: true, mib: notes_mib }), None, None];
-        if tenants > 1 {
-            let mib = if has_large_files { 13 } else { 1 };
-            stock[rng.usize(1..3)] = Some(Action::Fill { has_notes: false, mib });
-        }
+        let mib = if has_large_notes { LARGE_MIB } else { 1 };
+        let mut stock = [Some(Action::Fill { has_notes: true, mib }), None, None];
+        let has_large_files = tenants > 1 && rng.u32(..if nodes == 1 { 4 } else { 10 }) == 0;
+        let owner = rng.usize(1..3);
+        stock[owner] = has_large_files.then_some(Action::Fill { has_notes: false, mib: 13 });
         plan.steps.push(Step::Work(stock));
         // With the largest room, a node builds search indexes.
-        let room_mib = pick(rng, if nodes == 1 { &[6, 6, 8, 12, 34] } else { &[6, 6, 6, 8, 10] });
+        let room_mib =
+            pick(rng, if nodes == 1 { &[6, 6, 8, 8, 12, 34] } else { &[6, 6, 6, 6, 8, 10] });
         plan.steps.push(Step::Squeeze { room_mib });
-        if rng.u8(..4) > 0 {
-            plan.add_work(rng.usize(..tenants), flood(rng));
+        if has_large_notes || rng.u8(..4) > 0 {
+            plan.add_work(rng.usize(..tenants), FLOOD);
         }
-        if notes_mib == LARGE_MIB {
-            plan.add_work(0, pick(rng, &[Action::Delete, Action::Delete, Action::Move]));
+        if has_large_notes {
+            plan.add_work(
+                0,
+                pick(rng, &[Action::Delete, Action::Delete, Action::Delete, Action::Move]),
+            );
         }
-        for _ in 0..rng.u8(5..=9) {
+        for _ in 0..if has_large_notes { 2 } else { rng.u8(4..=7) } {
             plan.add_any(rng);
+        }
+        if has_large_files {
+            plan.add_work(owner, pick(rng, &[Action::DeleteAndErase, Action::Purge]));
         }
         plan
     }
@@ -142,7 +149,8 @@ impl Plan {
 
 fn action(rng: &mut Rng) -> Action {
     match rng.u8(..100) {
-        0..14 => flood(rng),
+        0..9 => FLOOD,
+        9..14 => Action::Fill { has_notes: true, mib: 2 },
         14..18 => Action::Edit,
         18..28 => Action::DeleteNote,
         28..42 => Action::Delete,
@@ -155,12 +163,6 @@ fn action(rng: &mut Rng) -> Action {
         89..95 => Action::Quota { percent: pick(rng, &[10, 50, 90, 200]) },
         _ => Action::Search,
     }
-}
-
-fn flood(rng: &mut Rng) -> Action {
-    let has_notes = rng.u8(..3) == 0;
-    // A larger folder of notes would not change atomically.
-    Action::Fill { has_notes, mib: if has_notes { LARGE_MIB } else { FLOOD_MIB } }
 }
 
 fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {

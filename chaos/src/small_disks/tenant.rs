@@ -24,7 +24,7 @@ const BATCH_NOTES: u64 = 64;
 /// Bytes of earlier versions that a tenant makes at most. Its budget is at least 64 MiB.
 const HISTORY_BYTES_MAX: u64 = 52 * MIB;
 /// Number of small notes that a tenant can delete one by one, and of keys that it can revoke.
-const SPARES: u32 = 3;
+const SPARES: u32 = 2;
 const LETTERS: &[u8; 64] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789  ";
 
 pub(super) struct Tenant<'a> {
@@ -42,6 +42,8 @@ pub(super) struct Tenant<'a> {
     spare_keys: Vec<(String, String)>,
     /// At least the bytes of its earlier versions.
     history_bytes: u64,
+    /// Whether an attempt of the last request has had no final answer.
+    has_repeated: bool,
 }
 
 /// Scrolls that were written as `fID/0/NUMBER`. Each move increases the middle number.
@@ -59,7 +61,7 @@ struct Folder {
 enum Place {
     At(u32),
     DeletedAt(u32),
-    /// An operation was refused after some of its steps.
+    /// An operation was refused after some of its steps, or after an unanswered attempt.
     Scattered,
 }
 
@@ -97,6 +99,7 @@ impl<'a> Tenant<'a> {
             spare_notes: Vec::new(),
             spare_keys: Vec::new(),
             history_bytes: 0,
+            has_repeated: false,
         };
         tenant.register(&[201]).await?;
         for number in 0..SPARES {
@@ -259,7 +262,8 @@ impl<'a> Tenant<'a> {
             }
         };
         let response = self.send(method, &target, "", expected).await?;
-        if response.status == 200 || response.text().contains("after changing") {
+        if response.status == 200 || self.has_repeated || response.text().contains("after changing")
+        {
             self.history_bytes += self.folders[index].bytes();
             self.folders[index].place =
                 if response.status == 200 { next } else { Place::Scattered };
@@ -425,6 +429,7 @@ impl<'a> Tenant<'a> {
         let mut headers = vec![("accept", "application/json")];
         headers.extend((method != Method::GET).then_some(("idempotency-key", key.as_str())));
         let mut admin = history.admin();
+        self.has_repeated = false;
         let own = self.client.as_mut().filter(|_| !path.starts_with("admin/"));
         let client = own.unwrap_or(&mut admin);
         let deadline = Instant::now() + history.limit(3);
@@ -440,6 +445,7 @@ impl<'a> Tenant<'a> {
             let what = match status {
                 0 | 202 | 408 | 429 | 503 if Instant::now() < deadline => {
                     history.machines.note(&details);
+                    self.has_repeated = true;
                     sleep(POLL).await;
                     continue;
                 }

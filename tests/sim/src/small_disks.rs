@@ -33,6 +33,9 @@ pub(crate) async fn run(seed: u64, cluster: Cluster) -> Outcome {
     let (plan, mut config) = (Plan::choose(seed), base_config());
     config.nodes = (1..=plan.nodes).map(|id| node_config(id, false)).collect();
     (config.cluster.shards, config.cluster.replicas) = (Some(plan.shards), plan.replicas());
+    // Heartbeats would take most of the CPU time.
+    config.cluster.heartbeat_ms = 250;
+    (config.cluster.election_min_ms, config.cluster.election_max_ms) = (750, 1_500);
     config.storage.disk_reserve_mb = RESERVE_MIB;
     config.storage.flush_interval_ms = FLUSH_INTERVAL_MS;
     config.placement.replace_dead_after_s = REPLACE_DEAD_AFTER_S;
