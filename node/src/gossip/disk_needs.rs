@@ -58,7 +58,7 @@ impl Need {
             {
                 announcing(add.length)
             }
-            _ => whole,
+            _ => Self { is_divisible: command.is_expiry(), ..whole },
         }
     }
 

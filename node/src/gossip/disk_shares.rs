@@ -32,7 +32,7 @@ const UNMEASURED_FACTOR: u64 = 4;
 /// Together, the deletions of refused tenants may overdraw the reserve divided by this number. That
 /// is half the margin of the smallest tenant whose texts can add up to so much.
 const OVERDRAFT_DIVISOR: u64 = 2 * RESERVE_DIVISOR;
-/// On a tiny disk, they may overdraw these bytes. A batch of expiries can need a third of them.
+/// On a tiny disk, they may overdraw these bytes.
 const OVERDRAFT_MIN: u64 = 2 << 20;
 /// Time for which a leader remembers a tenant's last refusal.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
@@ -149,8 +149,13 @@ impl DiskShares {
             .map_or(0, |bytes| self.credit(bytes).saturating_sub(writer.overdrawn_bytes()));
         let (is_overdraft, spare) = (credit > spare, spare.max(credit));
         let limit = need.scrolls_within(spare).filter(|_| bytes > spare);
-        if let Some((op, limit)) = command.range_op_mut().zip(limit) {
-            (op.limit, bytes) = (limit, spare);
+        if let Some(limit) = limit {
+            match &mut command.kind {
+                CommandKind::Range(op) => op.limit = limit,
+                CommandKind::Ops(expiries) => expiries.ops.truncate(limit as usize),
+                _ => {}
+            }
+            bytes = spare;
         }
         if !fits(bytes, spare) {
             writer.refused_at = Some(Instant::now());

@@ -41,6 +41,12 @@ impl<'a> Parsed<'a> {
     fn encloses(&self, other: &Parsed<'_>) -> bool {
         self.covers_phext(&other.rule.phext) && self.pattern.encloses(&other.pattern)
     }
+
+    /// Whether one of the rules selects the same scrolls with the other role.
+    fn is_contradicted(&self, rules: &[Parsed<'_>]) -> bool {
+        let mut others = rules.iter().filter(|it| it.writes() != self.writes());
+        others.any(|it| it.encloses(self) && self.encloses(it))
+    }
 }
 
 /// The read-only rules that lie inside a larger writable one.
@@ -53,9 +59,7 @@ fn protecting<'r, 'a>(rules: &'r [Parsed<'a>]) -> Vec<&'r Parsed<'a>> {
 /// Removes from a new scope the writable rules that it repeats as read-only.
 pub fn drop_overruled(scope: &mut Vec<ScopeRule>) {
     let rules = Parsed::all(scope);
-    let read_only = || rules.iter().filter(|it| !it.writes());
-    let writable = rules.iter().filter(|it| it.writes());
-    let overruled = writable.filter(|it| read_only().any(|ro| ro.encloses(it) && it.encloses(ro)));
+    let overruled = rules.iter().filter(|it| it.writes() && it.is_contradicted(&rules));
     let positions: Vec<_> = overruled.map(|it| it.index).collect();
     for index in positions.into_iter().rev() {
         scope.remove(index);
@@ -71,8 +75,12 @@ impl KeyRecord {
     /// What the key's own read-only rules take away from its writable ones, if anything.
     pub fn write_exceptions(&self) -> Option<WriteExceptions> {
         let rules = self.has_mixed_rules().then(|| Parsed::all(&self.scope))?;
-        let protecting = protecting(&rules);
-        let writable = rules.iter().filter(|it| it.writes());
+        // An operator's key from an earlier release may have a rule with both roles.
+        let is_given = self.parent.is_none() && self.grant.is_none();
+        let is_repeated = |it: &Parsed<'_>| is_given && it.is_contradicted(&rules);
+        let mut protecting = protecting(&rules);
+        protecting.extend(rules.iter().filter(|it| !it.writes() && is_repeated(it)));
+        let writable = rules.iter().filter(|it| it.writes() && !is_repeated(it));
         let reopening = writable.filter(|it| protecting.iter().any(|outer| outer.encloses(it)));
         let mut listed: Vec<_> = reopening.chain(protecting.iter().copied()).collect();
         // The order is stable, so a writable rule precedes an equal read-only one.
@@ -126,5 +134,23 @@ impl KeyRecord {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::scope_rule::Access;
+
+    #[test]
+    fn an_old_key_that_repeats_a_rule_as_read_only_may_not_write_there() {
+        let rule = |access: Access| ScopeRule {
+            pattern: Pattern::parse("notes/").unwrap().to_wire(),
+            access: access.into(),
+            ..ScopeRule::default()
+        };
+        let scope = vec![rule(Access::Write), rule(Access::Read)];
+        let key = KeyRecord { role: Role::ScopedReadWrite.into(), scope, ..KeyRecord::default() };
+        assert_eq!(key.write_exceptions().unwrap().rules, [rule(Access::Read)]);
     }
 }

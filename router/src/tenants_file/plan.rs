@@ -150,10 +150,6 @@ impl Plan {
                 commands.extend(settings(current, entry, edit, home_zone, added_again));
                 Kind::Changes
             }
-            None if id == ranch_proto::ids::RESERVED_TENANT_ID => {
-                self.warnings.push(format!("tenant {id:?} cannot be added; its id is reserved"));
-                return Ok(());
-            }
             None if commands.is_empty() => {
                 self.warnings.push(format!(
                     "tenant {id:?} does not exist in this ranch and cannot be added without a \
@@ -275,7 +271,7 @@ pub(super) fn key_marks(directory: &Directory, contents: &FileContents) -> Vec<C
 }
 
 /// Adds the keys that are missing, and removes those that earlier contents of the file have listed.
-/// [`super::refusals`] has held back the entries with other ended keys than revoked ones.
+/// [`super::refusals`] has held back the entries that may be older copies.
 fn keys(
     directory: &Directory,
     owner: &str,
@@ -294,6 +290,10 @@ fn keys(
         match directory.key_by_hash(&hash) {
             _ if is_revoked(key) => warnings.push(format!(
                 "the key given for {} was revoked and remains invalid; use another one",
+                owner_name()
+            )),
+            _ if key.end(directory).is_some() => warnings.push(format!(
+                "a key given for {} was replaced or purged, and remains invalid",
                 owner_name()
             )),
             None if matches!(key, FileKey::Hash(_)) => warnings.push(format!(

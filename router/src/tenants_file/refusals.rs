@@ -12,6 +12,7 @@ use futures_util::stream::{self, StreamExt};
 use ranch_api::tenants_file::{
     Fault, FileContents, FileError, FileKey, FileTenant, Quota, RejectedEntry,
 };
+use ranch_proto::ids::RESERVED_TENANT_ID;
 use ranch_proto::schema::revocation::Cause;
 use ranch_proto::{Directory, Shards};
 use serde::{Deserialize, Serialize};
@@ -81,6 +82,7 @@ pub(super) fn of_access(
             Some(tenant) if tenant.purging => Fault::Purging,
             Some(tenant) if is_purged(tenant.enabled) => Fault::PurgedTenant { id },
             Some(_) if !edit.keys => return None,
+            None if id == RESERVED_TENANT_ID => Fault::ReservedId,
             _ => match end_of_keys(directory, entry, states)? {
                 Cause::Dropped if tenant.is_none() && waiting.heirs.contains(&id) => return None,
                 Cause::Dropped => Fault::DroppedKey { id },
@@ -97,7 +99,8 @@ pub(super) fn of_access(
 }
 
 /// Why the keys of an entry are refused. A revoked key next to valid ones is merely ignored, so
-/// that a file that cannot be updated can still replace the others.
+/// that a file that cannot be updated can still replace the others. So is any ended key next to a
+/// new one, because such an entry is no older copy.
 fn end_of_keys(directory: &Directory, entry: &FileTenant, states: &States) -> Option<Cause> {
     // Below cluster version 11, a purge leaves only the record of the entry. No other change makes
     // a key vanish that a file has listed.
@@ -105,11 +108,16 @@ fn end_of_keys(directory: &Directory, entry: &FileTenant, states: &States) -> Op
         let both = directory.file_entries.get(&entry.id).zip(states.get(&entry.id));
         both.is_some_and(|(known, now)| known.states.iter().any(|it| it.keys == now.keys))
     };
-    let end = |key: &FileKey| {
-        let is_unknown = matches!(key, FileKey::Plain(_))
-            && key.hash(directory).is_some_and(|hash| !directory.has_key(&hash));
-        key.end(directory).or_else(|| (is_unknown && was_listed()).then_some(Cause::Purged))
+    let is_unknown = |key: &FileKey| {
+        matches!(key, FileKey::Plain(_))
+            && key.hash(directory).is_some_and(|hash| !directory.has_key(&hash))
     };
+    let end = |key: &FileKey| {
+        key.end(directory).or_else(|| (is_unknown(key) && was_listed()).then_some(Cause::Purged))
+    };
+    if entry.keys.iter().any(|key| is_unknown(key) && end(key).is_none()) {
+        return None;
+    }
     let ends: Vec<Cause> = entry.keys.iter().filter_map(end).collect();
     let mildest = ends.iter().copied().min()?;
     (mildest != Cause::Revoked || ends.len() == entry.keys.len()).then_some(mildest)

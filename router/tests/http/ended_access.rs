@@ -5,7 +5,9 @@ use ranch_memory_shards::apply_to_directory;
 use ranch_proto::Shards as _;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::revocation::Cause;
-use ranch_proto::schema::{RestoreTenant, Revocation, meta_command::Action};
+use ranch_proto::schema::{
+    RestoreTenant, RestoredFrom, Revocation, TenantRecord, meta_command::Action, record::Entity,
+};
 use serde_json::{Value, json};
 
 use crate::support::{ADMIN, Router, send, succeed};
@@ -117,6 +119,29 @@ async fn only_an_operator_brings_back_a_replaced_key() {
         farm.assert_problem(None).await;
         assert_eq!(farm.statuses().await, [200, 401]);
     }
+}
+
+#[tokio::test]
+async fn an_ended_key_does_not_delay_the_replacement_of_another() {
+    let (dropped, file) = ("the-dropped-key-of-eve", |keys: &[&str]| {
+        let entry = |key: &&str| json!({"token": key, "data_dir": "/srv/eve"});
+        keys.iter().map(entry).collect::<Value>().to_string()
+    });
+    let place = FileDirectory::with(&file(&[OLD, dropped]));
+    let farm = Farm { router: Router::with(place.options()).await, file: place };
+    farm.admin("POST reload").await;
+    for keys in [&[OLD][..], &[OLD, dropped], &[NEW, dropped]] {
+        farm.file.rename_over(&file(keys));
+        farm.admin("POST reload").await;
+        assert_eq!(farm.router.client(dropped).get("/api/v2/select").await.status, 401);
+    }
+    assert_eq!(farm.statuses().await, [401, 200]);
+}
+
+#[tokio::test]
+async fn a_reserved_id_is_a_problem() {
+    let farm = Farm::with(json!({"id": "add", "api_key": OLD})).await;
+    farm.assert_problem(Some("reserved")).await;
 }
 
 #[tokio::test]
@@ -242,4 +267,29 @@ async fn a_lower_or_first_quota_waits_until_it_has_room_for_the_history() {
         farm.assert_problem(None).await;
         assert_eq!(farm.quota_mb(), Some(mb));
     }
+}
+
+#[tokio::test]
+async fn a_new_tenant_with_a_purged_id_can_be_disabled_in_the_file() {
+    let farm = Farm::with(eve(OLD)).await;
+    for request in ["DELETE admin/tenants/eve", "DELETE admin/tenants/eve?purge=true"] {
+        farm.admin(request).await;
+        farm.admin("POST reload").await;
+    }
+    farm.save(Some(eve(NEW))).await;
+    assert_eq!(farm.statuses().await, [401, 200]);
+    farm.save(Some(with(eve(NEW), "enabled", false))).await;
+    assert_eq!(farm.statuses().await, [401, 403]);
+}
+
+#[tokio::test]
+async fn an_operator_enables_a_restored_tenant_that_its_entry_has_disabled() {
+    let farm = Farm::with(eve(OLD)).await;
+    let restored = Some(RestoredFrom { complete: true, enabled: true, ..<_>::default() });
+    let tenant = farm.router.shards.directory().read().tenants["eve"].clone();
+    farm.router.shards.put(Entity::Tenant(TenantRecord { restored, ..tenant }));
+    farm.save(Some(with(eve(OLD), "enabled", false))).await;
+    farm.admin("POST admin/tenants/eve/restore").await;
+    farm.admin("POST reload").await;
+    assert_eq!(farm.statuses().await, [200, 401]);
 }

@@ -128,6 +128,9 @@ pub enum Fault {
     /// The tenant is being purged.
     #[error("this tenant is being purged; remove the entry, or give it a new key")]
     Purging,
+    /// No new tenant may have this id.
+    #[error("this id is reserved; choose another one")]
+    ReservedId,
     /// The quota would cost the tenant earlier versions.
     #[error(
         "its quota has no room for the tenant's earlier versions, and waits until it has; raise \

@@ -183,6 +183,11 @@ fn check_successor(directory: &Directory, request: &ReplaceKey) -> Result<(), Ap
     let Some((key, heir)) = find(&request.key_id).zip(find(&request.successor)) else {
         return Ok(());
     };
+    if key.may_erase() && !heir.may_erase() {
+        let reason = "the successor lacks the old key's right to erase history: create it with \
+                      `--erase-history on` (erases_history)";
+        return Err(ApiError::NotNow { reason: reason.to_owned() });
+    }
     let (lineage, kept) = (once(key).chain(directory.ancestors(key)), heir.write_exceptions());
     let mut exceptions = lineage.filter_map(KeyRecord::write_exceptions);
     if exceptions.all(|it| Some(&it) == kept.as_ref())
