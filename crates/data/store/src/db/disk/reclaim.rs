@@ -150,7 +150,9 @@ impl Collector {
         let chosen = policy::choose(files, urgency, is_small);
         let gain = |files: &[BlobFile]| policy::gain(files, self.gain_bytes, is_small);
         let round = self.fitting(store, &chosen, disk);
-        if round.is_empty() || gain(&chosen) < urgency.gain_min(self.gain_bytes) {
+        // If only one small file fits, its copy would be chosen again, for ever.
+        let frees_nothing = round.len() < 2 && round.iter().all(|file| file.garbage_bytes == 0);
+        if frees_nothing || gain(&chosen) < urgency.gain_min(self.gain_bytes) {
             return Ok(false);
         }
         let (cost_max, dense) = (gain(round) * urgency.cost_max(), self.dense.len());

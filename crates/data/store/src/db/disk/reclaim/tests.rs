@@ -106,6 +106,16 @@ fn small_files_are_merged() {
 }
 
 #[test]
+fn a_small_file_is_not_rewritten_if_no_second_one_fits_on_the_disk() {
+    let dir = TempDir::new().unwrap();
+    let store = open(&dir);
+    for row in 0..20 {
+        flush_rows(&store, row..=row, noise);
+    }
+    assert!(!store.reclaim(DiskSpace { free_bytes: 80 << 10, scarce: true }, true).unwrap());
+}
+
+#[test]
 fn files_that_are_small_through_compression_are_left_alone() {
     let dir = TempDir::new().unwrap();
     let store = open(&dir);
