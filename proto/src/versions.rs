@@ -43,6 +43,7 @@ pub const PROTOCOLS: VersionRange = VersionRange { min: 4, max: 4 };
 pub const FIXES: &[(u32, &str)] = &[
     (Feature::EndedKeys.since(), "refusing the keys of purged tenants in every file and import"),
     (Feature::DiskRefusals.since(), "deleting a large folder with its history on a full disk"),
+    (Feature::SeparateTexts.since(), "sparing a scroll's last text when its replacement is erased"),
 ];
 
 /// A feature that requires a minimum cluster version.
@@ -54,6 +55,8 @@ pub enum Feature {
     WriteExceptions,
     /// A deletion can keep no copy of short texts, and an operation can end for lack of disk space.
     DiskRefusals,
+    /// A version that a move or a restore replaces keeps its own text.
+    SeparateTexts,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
@@ -171,7 +174,9 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::WriteExceptions | Self::EndedKeys | Self::DiskRefusals => 11,
+            Self::WriteExceptions | Self::EndedKeys | Self::DiskRefusals | Self::SeparateTexts => {
+                11
+            }
             Self::ErasureRights
             | Self::EndedAccess
             | Self::RepositoryIds

@@ -134,6 +134,11 @@ impl Format {
         self.has(Feature::RecursiveErasure)
     }
 
+    /// Whether a version that a move or a restore replaces keeps its own text.
+    pub(crate) const fn separates_texts(self) -> bool {
+        self.has(Feature::SeparateTexts)
+    }
+
     /// Whether the changes of a folder move record the folder's old and new path.
     pub(crate) const fn records_folder_moves(self) -> bool {
         self.has(Feature::FolderMoves)

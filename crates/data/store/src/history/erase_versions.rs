@@ -2,7 +2,8 @@
 //!
 //! The journal must keep a record of every revision. So an erased version keeps its place, as a row
 //! without a text, until the history drops it like any other. Versions that share a text must be
-//! erased by the same operation, in any order.
+//! erased by the same operation, in any order. So a version never shares the text of another
+//! [scroll](super::lineage), unless it was replaced before cluster version 11.
 
 use std::collections::{BTreeMap, BTreeSet};
 

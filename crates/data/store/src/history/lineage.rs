@@ -5,7 +5,7 @@
 //! other version after a deletion begins a new scroll. So each version has at most one parent, and
 //! the versions of a scroll form a tree. No relation depends on a text, which may be erased.
 
-use ranch_proto::schema::{Cause, ChangeDetails, Origin};
+use ranch_proto::schema::{Cause, ChangeDetails, Op, Origin};
 
 use crate::db::read::meter::ROW_WORK;
 use crate::error::StateError;
@@ -196,6 +196,12 @@ impl Past<'_> {
         let scroll = keys::header(self.group, self.tenant, &origin.phext, &origin.coordinate);
         VersionId { scroll, revision: origin.revision }
     }
+}
+
+/// Whether the version that an op writes may belong to another scroll than the one that it
+/// replaces. All other ops have a [`Past::continuation`].
+pub(crate) fn may_replace_scroll(op: &Op) -> bool {
+    op.reverts_to > 0 || matches!(op.cause(), Cause::Move | Cause::Restore)
 }
 
 /// Whether an undo has moved an edited scroll back. Only cluster version 10 has such changes.

@@ -12,6 +12,7 @@ use crate::db::totals::totals_rows::{ChangeTotals, UsageRow};
 use crate::error::StateError;
 use crate::format::Format;
 use crate::history::change_rows::{ChangeKind, Details, VERSION_COST};
+use crate::history::lineage::may_replace_scroll;
 use crate::history::protection::Deletion;
 use crate::history::recorder::Change;
 use crate::scrolls::batch_scrolls::{BatchScrolls, OldText, ScrollMeta, UploadedText};
@@ -158,6 +159,12 @@ impl ScrollChange {
                 TextChange::Delete | TextChange::Adopt(_) => scrolls.old_text(slot, None)?,
                 // Nor may it depend on a text that can be thinned out.
                 TextChange::Replace(_) if change.account > 0 => scrolls.old_text(slot, None)?,
+                // Nor on another scroll's text, which can be erased without it.
+                TextChange::Replace(_)
+                    if scrolls.format.separates_texts() && may_replace_scroll(op) =>
+                {
+                    scrolls.old_text(slot, None)?
+                }
                 TextChange::Replace(new) => scrolls.old_text(slot, Some(new))?,
                 _ if is_in_rows => OldText::Shared,
                 _ => OldText::Beginning,
