@@ -63,6 +63,19 @@ pub(super) struct Edits {
     pub(super) outdated: Vec<String>,
 }
 
+impl Edits {
+    /// Keeps an added entry from inheriting the states of a removed one, because an edit to one of
+    /// them would look like a copy that catches up. A new tenant inherits no field.
+    pub(super) fn reset_added(&mut self, directory: &Directory) {
+        for (id, edit) in &mut self.by_id {
+            edit.access |= edit.listing == Listing::Added;
+            if edit.keys && !id.is_empty() && !directory.tenants.contains_key(id) {
+                (edit.access, edit.quota, edit.home_zone) = (true, true, true);
+            }
+        }
+    }
+}
+
 /// The state of each entry in the file. Empty before the cluster exists, because keys cannot be
 /// hashed. A rejected entry keeps its state from `before`, or the recorded one, except that it can
 /// disable its tenant.

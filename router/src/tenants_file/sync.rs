@@ -163,6 +163,7 @@ impl<S: Shards> Synchronizer<S> {
             let directory = self.forward.directory().read();
             refusals::take_back(&directory, &quotas, before.as_ref(), &mut states, &mut edits);
             refused.extend(quotas);
+            edits.reset_added(&directory);
             Waiting::new(&directory, &contents, &refused)
         };
         self.has_refusals = waiting.has_refusals();

@@ -88,12 +88,23 @@ fn action(call: &Call<'_>, id: &str, changes: Changes) -> Result<Action, ApiErro
     }
     let exclusions = changed_exclusions(call, id, &changes)?;
     let mut patch = changes.patch(id)?;
+    if has_entry(call, id) {
+        // A restored tenant without this mark would get its entry's settings again.
+        patch.fields.retain(|field| *field != i32::from(Field::FromFile));
+    }
     if let Some((field, rules)) = exclusions {
         let values = patch.values.get_or_insert_default();
         values.embeddings_exclude = rules;
         patch.fields.push(field.into());
     }
     Ok(Action::PatchTenant(patch))
+}
+
+/// Whether the latest tenants file lists a tenant.
+fn has_entry(call: &Call<'_>, id: &str) -> bool {
+    let directory = call.app.directory().read();
+    let latest = directory.file_entries.get(id).and_then(|entry| entry.states.last());
+    latest.is_some_and(|state| state.listed)
 }
 
 /// The change that adds or removes rules for scrolls that the model never gets. A patch never
@@ -137,7 +148,7 @@ pub async fn delete(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
 pub async fn set_enabled(call: &Call<'_>, id: &str, enabled: bool) -> Result<Response, ApiError> {
     let audit_name = if enabled { "restore tenant" } else { "disable tenant" };
     let changes = Changes { enabled: PatchField::Value(enabled), ..Changes::default() };
-    let action = Action::PatchTenant(changes.patch(id)?);
+    let action = action(call, id, changes)?;
     let tenant = propose_for_tenant(call, action, audit_name, id).await?;
     Ok(response::json(StatusCode::OK, &State { tenant_id: id, status: status(&tenant) }))
 }
