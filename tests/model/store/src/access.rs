@@ -58,11 +58,11 @@ enum Kind {
 /// Each kind with its weights in histories that are about scopes, about tenants, and about both.
 const KINDS: [(Kind, [usize; 3]); 15] = [
     (Kind::AddKey, [6, 1, 6]),
-    (Kind::AddOwner, [0, 3, 1]),
+    (Kind::AddOwner, [1, 3, 1]),
     (Kind::AddChild, [8, 4, 6]),
     (Kind::Change, [40, 0, 20]),
     (Kind::Flood, [1, 0, 1]),
-    (Kind::Revoke, [0, 5, 3]),
+    (Kind::Revoke, [2, 5, 3]),
     (Kind::AddAgain, [0, 4, 1]),
     (Kind::EditKey, [0, 8, 2]),
     (Kind::EditFields, [0, 4, 1]),

@@ -91,7 +91,7 @@ impl Run {
     async fn audit(&mut self, owner: usize, eraser: Option<&Key>) -> Outcome {
         for version in self.scrolls().earlier.clone() {
             let (place @ (phext, path), revision) = &version;
-            let target = format!("read/{path}?p={phext}&at={revision}");
+            let target = format!("files/{path}?p={phext}&at={revision}");
             let status = self.get(Some(owner), &target).await?.status;
             if status != 200 {
                 let is_erased = eraser.is_some_and(|key| !key.must_not_write(place));

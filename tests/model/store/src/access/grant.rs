@@ -52,10 +52,12 @@ impl Grant {
         };
         let is_owner = is_from_operator && may_write && scope.is_none();
         let right = |name: &str| key[name].as_bool().unwrap_or(is_owner);
+        let rules: Vec<Rule> =
+            scope.map_or(&[Value::Null][..], Vec::as_slice).iter().map(rule).collect();
         Self {
-            rules: scope.map_or(&[Value::Null][..], Vec::as_slice).iter().map(rule).collect(),
             is_scoped: scope.is_some(),
-            may_write,
+            may_write: rules.iter().any(|rule| rule.may_write),
+            rules,
             may_erase: right("erases_history"),
             manages_keys: right("manages_keys"),
         }
@@ -74,8 +76,10 @@ impl Grant {
     pub fn writes(&self, place: &Place) -> Option<bool> {
         let (writable, read_only): (Vec<&Rule>, Vec<&Rule>) =
             self.rules.iter().filter(|rule| rule.selects(place)).partition(|rule| rule.may_write);
+        let is_disputed =
+            |rule: &Rule| read_only.iter().any(|it| it.lies_in(rule) && rule.lies_in(it));
         let protects = |rule: &&Rule| {
-            writable.iter().any(|it| rule.is_smaller_than(it))
+            writable.iter().any(|it| rule.is_smaller_than(it) && !is_disputed(it))
                 && !writable.iter().any(|it| it.lies_in(rule))
         };
         let is_harmless = |rule: &&Rule| {

@@ -70,6 +70,13 @@ pub struct Entry {
     pub is_malformed: bool,
 }
 
+impl Entry {
+    /// A malformed entry can only disable its tenant.
+    fn has_valid_switch(self) -> bool {
+        !self.is_malformed || self.enabled == Some(false)
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Tenant {
     pub status: Status,
@@ -162,10 +169,16 @@ impl Ledger {
             }
         }
         let was_enabled = backup.tenants[tenant].status == Status::Enabled;
+        let has_keys = !self.valid(tenant, |_| true).is_empty();
         let tenant = &mut self.tenants[tenant];
         tenant.status = if was_enabled { Status::Enabled } else { Status::Disabled };
         let may_stay_closed = tenant.has_been_closed || tenant.enabled == Some(false);
-        tenant.alternative = (was_enabled && may_stay_closed).then_some(Status::Disabled);
+        tenant.alternative = if was_enabled {
+            may_stay_closed.then_some(Status::Disabled)
+        } else {
+            // An edit may have waited for the tenant. Without keys, it lets nobody in.
+            (!has_keys && tenant.entry.is_some()).then_some(Status::Enabled)
+        };
         (tenant.is_restored, tenant.is_edit_waiting) = (true, true);
     }
 
@@ -182,7 +195,7 @@ impl Ledger {
             Status::Enabled => {
                 (tenant.status, tenant.alternative) = (before, Some(Status::Disabled));
             }
-            _ => (tenant.status, tenant.alternative) = (Status::Disabled, None),
+            _ => (tenant.status, tenant.alternative) = (before, None),
         }
     }
 
@@ -221,7 +234,10 @@ impl Ledger {
         }
         let is_foreign = entry.key.is_some_and(|key| self.keys[key].state == State::Purged);
         let tenant = &mut self.tenants[at];
-        let earlier = mem::replace(&mut tenant.enabled, entry.enabled);
+        let earlier = tenant.enabled;
+        if entry.has_valid_switch() {
+            tenant.enabled = entry.enabled;
+        }
         let (disables, has_disabled) = (entry.enabled == Some(false), earlier == Some(false));
         let is_unclear = entry.is_malformed || is_foreign || tenant.is_restored;
         let may_be_edited = tenant.is_edit_waiting || earlier != entry.enabled || before.is_none();
@@ -252,7 +268,9 @@ impl Ledger {
             self.keys[key].is_in_file = true;
         }
         let tenant = &mut self.tenants[at];
-        tenant.enabled = entry.map_or(tenant.enabled, |it| it.enabled);
+        if let Some(entry) = entry.filter(|it| it.has_valid_switch()) {
+            tenant.enabled = entry.enabled;
+        }
         tenant.entry = entry;
     }
 

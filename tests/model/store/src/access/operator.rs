@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::grant::Grant;
-use super::ledger::{Entry, Key, State, Status};
+use super::ledger::{Entry, Key, Ledger, State, Status};
 use super::{
     ENDED, FOLDERS, IDS, KEPT, LISTING, NOTES, Outcome, PHEXTS, Problem, Run, ensure, json_of,
 };
@@ -107,9 +107,11 @@ impl Run {
     }
 
     pub(super) async fn revoke(&mut self) -> Outcome {
-        let Some(key) = self.rng.choice(self.ledger.valid(self.at, |_| true)) else {
-            return Ok(());
-        };
+        let mut keys = self.ledger.valid(self.at, |_| true);
+        // Parents are chosen more often, because more depends on them.
+        let parents: Vec<_> = keys.iter().filter_map(|it| self.ledger.keys[*it].parent).collect();
+        keys.extend(parents);
+        let Some(key) = self.rng.choice(keys) else { return Ok(()) };
         let id_of = |key: usize| self.ledger.keys[key].id.clone().unwrap();
         let (id, parent) = (id_of(key), self.ledger.keys[key].parent);
         let owners = self.ledger.valid(self.at, Key::is_owner);
@@ -120,7 +122,13 @@ impl Run {
             let response = self.act(parent, "DELETE", &format!("keys/{id}"), &Value::Null).await?;
             ensure(response.status == 200, ENDED, || response.text())?;
         } else {
-            self.admin("DELETE", &format!("{}/keys/{id}{query}", self.id()), &Value::Null).await?;
+            let target = format!("admin/tenants/{}/keys/{id}{query}", self.id());
+            let response = self.act(None, "DELETE", &target, &Value::Null).await?;
+            // A successor with a wider scope could widen that of the descendants.
+            if response.status == 409 && heir.is_some() && self.ledger.keys[key].shown.is_scoped {
+                return Ok(());
+            }
+            ensure(response.status == 200, ENDED, || response.text())?;
         }
         if let Some(heir) = heir {
             self.ledger.hand_over(key, heir);
@@ -193,7 +201,15 @@ impl Run {
     /// Restores a purged tenant, and enables it if necessary.
     pub(super) async fn restore(&mut self) -> Outcome {
         let mut numbers: Vec<usize> = (0..self.backups.len()).collect();
-        numbers.retain(|it| self.backups[*it].1.tenants[self.at].status != Status::Absent);
+        // A key that was added again in another cluster is not the one in the backup.
+        let has_same_keys = |then: &Ledger| {
+            let mut keys = then.valid(self.at, |_| true).into_iter();
+            keys.all(|key| then.keys[key].id == self.ledger.keys[key].id)
+        };
+        numbers.retain(|it| {
+            let then = &self.backups[*it].1;
+            then.tenants[self.at].status != Status::Absent && has_same_keys(then)
+        });
         let Some(number) = self.rng.choice(numbers) else { return Ok(()) };
         let ((backup, then), id) = (self.backups[number].clone(), self.id());
         self.log.push(format!("restore {id} from backup {number}"));
@@ -238,8 +254,11 @@ impl Run {
         self.file.versions.last().cloned().unwrap_or_else(|| json!({"tenants": []}))
     }
 
+    /// Leaves out entries without a key, which may or may not be meant to end the current one.
     fn choose_version(&mut self) -> Value {
-        self.rng.choice(&self.file.versions).cloned().unwrap_or_else(|| self.contents())
+        let has_keys = |it: &&Value| !it.to_string().contains(r#""api_key_hash":null"#);
+        let versions: Vec<&Value> = self.file.versions.iter().filter(has_keys).collect();
+        self.rng.choice(versions).cloned().unwrap_or_else(|| self.contents())
     }
 
     fn save(&mut self, contents: Value) {
