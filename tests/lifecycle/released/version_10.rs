@@ -55,10 +55,14 @@ async fn read(ranch: &Ranch, key: &str, place: &str) -> String {
     succeeded(client(ranch, key).read(PHEXT, place).await.unwrap()).text()
 }
 
-/// Sends a request with its target as the idempotency key.
+/// Sends a request with its target as the idempotency key. After a refusal at the release's router,
+/// the first attempt at another one can get 503.
 async fn post_once(ranch: &Ranch, key: &str, target: &str, body: &str) -> Response {
     let (headers, target) = ([("idempotency-key", target)], format!("/api/v2/{target}"));
-    client(ranch, key).send(Method::POST, &target, &headers, body.to_owned()).await.unwrap()
+    let mut client = client(ranch, key);
+    let mut send = async || client.send(Method::POST, &target, &headers, body.to_owned()).await;
+    let first = send().await.unwrap();
+    if first.status == 503 { send().await.unwrap() } else { first }
 }
 
 /// Moves a folder, and then two single scrolls. A repetition gets the first reports.
