@@ -118,9 +118,11 @@ impl DiskAdmission {
     pub(crate) fn may_use_reserve(&self, group: GroupId, append: &AppendRequest) -> bool {
         // The rest is for deletions, and for the snapshot that can replace a backlog.
         let room = self.disk.free_bytes().saturating_sub(self.disk.reserve_bytes() / 8 * 5);
+        // A leader that searches for the end of this log also sends entries that it already has.
+        let stored = || self.log.last_log_id(group).map_or(0, |id| id.index);
         // Entries are written to the log and to the state.
         (append.use_disk_reserve || (group == GroupId::META && room > 0))
-            && backlog_bytes(append) <= BACKLOG_BYTES_MIN.max(room / 2)
+            && backlog_bytes(append, stored()) <= BACKLOG_BYTES_MIN.max(room / 2)
     }
 
     /// Whether this node can store a write that frees space. Even with no free space, that works
@@ -265,11 +267,11 @@ fn shortage(
     full.contains(&leader).then_some((leader, false))
 }
 
-/// Estimates the size of the committed entries from this append on, by the entries that it has.
-fn backlog_bytes(append: &AppendRequest) -> u64 {
+/// Estimates the size of the committed entries that a log lacks, by the entries of an append.
+fn backlog_bytes(append: &AppendRequest, last_index: u64) -> u64 {
     let [commit, prev] = [append.commit, append.prev].map(|id| id.map_or(0, |id| id.index));
     let entry_bytes = append.encoded_len() / append.entries.len().max(1);
-    commit.saturating_sub(prev).saturating_mul(entry_bytes as u64)
+    commit.saturating_sub(prev.max(last_index)).saturating_mul(entry_bytes as u64)
 }
 
 /// Whether a command only removes scrolls or versions. Its entry may use the disk reserve.
@@ -328,6 +330,14 @@ mod tests {
         assert_eq!(found(&[2, 3], &[]), Some((NodeId(2), true)));
         assert_eq!(found(&[3], &[2]), Some((NodeId(3), true)), "one full, one disconnected");
         assert_eq!(found(&[1, 2, 3], &[]), Some((NodeId(1), true)));
+    }
+
+    #[test]
+    fn entries_that_a_log_already_has_are_no_backlog() {
+        let mut append = AppendRequest::default();
+        append.commit.get_or_insert_default().index = 1_000;
+        assert!(backlog_bytes(&append, 10) >= 990);
+        assert_eq!(backlog_bytes(&append, 1_000), 0);
     }
 
     #[test]
