@@ -149,7 +149,7 @@ async fn other_scrolls_keep_their_versions_at_the_same_addresses() {
 #[tokio::test]
 async fn a_replaced_scroll_keeps_a_text_with_which_the_erased_one_begins() {
     let moved = "write a my; append a own; write x myownsecret; mv x a";
-    let restored = "write a myownsecret; mv a x; write a my; append a own";
+    let restored = "write a myownsecret; mv a x; write a my; append a own; rm x";
     let since = Feature::SeparateTexts.since();
     for (script, revision) in [
         (moved.to_owned(), 2),
