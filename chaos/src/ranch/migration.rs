@@ -16,8 +16,8 @@ use crate::wait::until;
 /// The directories of three nodes with four shards, for each release whose cluster version the
 /// previous release serves.
 const RELEASED_NODES: [&[u8]; 2] = [
-    include_bytes!("../../../tests/lifecycle/released/0.7.0/nodes.tar.gz"),
     include_bytes!("../../../tests/lifecycle/released/0.8.0/nodes.tar.gz"),
+    include_bytes!("../../../tests/lifecycle/released/0.9.0/nodes.tar.gz"),
 ];
 
 impl Ranch {
