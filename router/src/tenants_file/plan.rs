@@ -13,6 +13,7 @@ use ranch_proto::schema::{
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
+use super::refusals::is_unknown;
 use crate::forwarding::tenant_records::{check_zone, key_record};
 use crate::http::date;
 
@@ -284,6 +285,8 @@ fn keys(
     let mut commands = Vec::new();
     let mut listed = HashSet::<KeyHash>::new();
     let is_revoked = |key: &FileKey| key.end(directory) == Some(Cause::Revoked);
+    let has_new_key =
+        keys.iter().any(|key| is_unknown(directory, key) && key.end(directory).is_none());
     for key in keys {
         let hash = key.hash(directory).ok_or(TenantsFileError::NotBootstrapped)?;
         listed.insert(hash);
@@ -292,7 +295,7 @@ fn keys(
                 "the key given for {} was revoked and remains invalid; use another one",
                 owner_name()
             )),
-            _ if key.end(directory).is_some() => warnings.push(format!(
+            _ if has_new_key && key.end(directory).is_some() => warnings.push(format!(
                 "a key given for {} was replaced or purged, and remains invalid",
                 owner_name()
             )),

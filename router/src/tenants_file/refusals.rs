@@ -108,19 +108,22 @@ fn end_of_keys(directory: &Directory, entry: &FileTenant, states: &States) -> Op
         let both = directory.file_entries.get(&entry.id).zip(states.get(&entry.id));
         both.is_some_and(|(known, now)| known.states.iter().any(|it| it.keys == now.keys))
     };
-    let is_unknown = |key: &FileKey| {
-        matches!(key, FileKey::Plain(_))
-            && key.hash(directory).is_some_and(|hash| !directory.has_key(&hash))
-    };
     let end = |key: &FileKey| {
-        key.end(directory).or_else(|| (is_unknown(key) && was_listed()).then_some(Cause::Purged))
+        key.end(directory)
+            .or_else(|| (is_unknown(directory, key) && was_listed()).then_some(Cause::Purged))
     };
-    if entry.keys.iter().any(|key| is_unknown(key) && end(key).is_none()) {
+    if entry.keys.iter().any(|key| is_unknown(directory, key) && end(key).is_none()) {
         return None;
     }
     let ends: Vec<Cause> = entry.keys.iter().filter_map(end).collect();
     let mildest = ends.iter().copied().min()?;
     (mildest != Cause::Revoked || ends.len() == entry.keys.len()).then_some(mildest)
+}
+
+/// Whether a file spells out a key of which the cluster has no record.
+pub(super) fn is_unknown(directory: &Directory, key: &FileKey) -> bool {
+    matches!(key, FileKey::Plain(_))
+        && key.hash(directory).is_some_and(|hash| !directory.has_key(&hash))
 }
 
 /// The edits of quotas that could drop earlier versions.

@@ -125,7 +125,11 @@ async fn only_an_operator_brings_back_a_replaced_key() {
 async fn an_ended_key_does_not_delay_the_replacement_of_another() {
     let (dropped, file) = ("the-dropped-key-of-eve", |keys: &[&str]| {
         let entry = |key: &&str| json!({"token": key, "data_dir": "/srv/eve"});
-        keys.iter().map(entry).collect::<Value>().to_string()
+        keys.iter()
+            .map(entry)
+            .chain([json!({"confirm_removals": true})])
+            .collect::<Value>()
+            .to_string()
     });
     let place = FileDirectory::with(&file(&[OLD, dropped]));
     let farm = Farm { router: Router::with(place.options()).await, file: place };

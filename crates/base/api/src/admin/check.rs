@@ -96,7 +96,10 @@ checks! {
         "run `ranch doctor` on both machines, and check the MTU of any VPN or tunnel between them",
     );
     LINK_SLOW = warning("link_slow", "check the link's bandwidth, packet loss and other traffic");
-    DISK_FULL = blocking("disk_full", "free space on that disk, add a node, or run `ranch tenant erase ID FOLDER --yes`");
+    DISK_FULL = blocking(
+        "disk_full",
+        "free space on that disk, add a node, or run `ranch tenant erase ID FOLDER --yes`",
+    );
     DISK_SHARE_USED = problem(
         "disk_share_used",
         "add disk space or a node, or run `ranch tenant erase ID FOLDER --yes`",
