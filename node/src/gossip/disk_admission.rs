@@ -42,6 +42,8 @@ pub(crate) struct DiskAdmission {
     /// Whether any disk is full, this node's or another's.
     any_full: AtomicBool,
     full: RwLock<BTreeSet<NodeId>>,
+    /// The nodes that have lost their data. They are connected, but their voters store nothing.
+    empty: RwLock<BTreeSet<NodeId>>,
     /// The room of each node that reports it, and the least of these.
     rooms: RwLock<HashMap<NodeId, u64>>,
     least_room: AtomicU64,
@@ -68,7 +70,9 @@ impl DiskAdmission {
     ) -> Self {
         let (full, rooms, shortages) = (RwLock::default(), RwLock::default(), RwLock::default());
         let (any_full, least_room) = (AtomicBool::new(false), AtomicU64::new(0));
-        let this = Self { node, disk, log, store, any_full, full, rooms, least_room, shortages };
+        let empty = RwLock::default();
+        let this =
+            Self { node, disk, log, store, any_full, full, empty, rooms, least_room, shortages };
         this.update_own_room();
         this
     }
@@ -186,6 +190,11 @@ impl DiskAdmission {
     pub(crate) fn merge(&self, gossip: &Gossip) -> bool {
         let node = NodeId(gossip.node);
         self.set_room(node, gossip.disk_room_bytes);
+        if gossip.incarnation == 0 || gossip.lacks_data {
+            self.empty.write().insert(node);
+        } else {
+            self.empty.write().remove(&node);
+        }
         let changed = self.full.read().contains(&node) != gossip.disk_full;
         if changed {
             self.set_full(node, gossip.disk_full);
@@ -220,13 +229,14 @@ impl DiskAdmission {
             self.shortages.write().clear();
             return;
         }
-        let full = self.full.read().clone();
+        let (full, empty) = (self.full.read().clone(), self.empty.read().clone());
+        let is_connected = |node| is_connected(node) && !empty.contains(&node);
         let led_groups = led_groups();
         let mut shortages = self.shortages.write();
         let now = Instant::now();
         let found = led_groups.into_iter().map(|(group, voters)| {
             let since = shortages.get(&group).copied().flatten().map_or(now, |it| it.since);
-            let found = shortage(&voters, self.node, &full, &is_connected);
+            let found = shortage(&voters, self.node, &full, is_connected);
             (group, found.map(|(node, lacks_majority)| Shortage { node, lacks_majority, since }))
         });
         let found = found.collect();
