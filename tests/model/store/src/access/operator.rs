@@ -124,7 +124,7 @@ impl Run {
         } else {
             let target = format!("admin/tenants/{}/keys/{id}{query}", self.id());
             let response = self.act(None, "DELETE", &target, &Value::Null).await?;
-            // A successor with a wider scope could widen that of the descendants.
+            // A successor with a wider scope could widen the descendants' scopes.
             if response.status == 409 && heir.is_some() && self.ledger.keys[key].shown.is_scoped {
                 return Ok(());
             }
