@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use ranch_chaos::Client;
+use ranch_config::Config;
+use ranch_sim::cluster::Host;
+use serde_json::json;
 use tokio::time::sleep;
 
-use crate::ranch::{NODES, Ranch, others_than};
+use crate::ranch::{NODES, Ranch, create, others_than, simulate_with};
 use crate::sites::{client_at, simulate_sites};
 
 const LAN: Duration = Duration::from_millis(2);
@@ -62,5 +66,43 @@ fn throttled_neighbours_stay_near_and_share_large_entries() {
         let entries = (last_index().await - before) as usize;
         // The clients form two groups that take turns.
         assert!(WRITES / entries > CLIENTS * 2 / 5, "the writes took {entries} entries");
+    });
+}
+
+fn one_node(config: &mut Config) {
+    config.nodes.truncate(1);
+    config.cluster.replicas = 1;
+}
+
+/// R21: each process runs for 100 ms in 700, which is longer than a link's first timeouts.
+#[test]
+fn a_starved_router_reconnects_to_a_starved_node() {
+    simulate_with(one_node, async |ranch| {
+        let mut admin = ranch.start_router().await;
+        let added = create(&mut admin, "tenants/add", json!({ "tenant_id": "ann" })).await;
+        let (router, node) = (Host::Router(1), Host::from(NODES[0]));
+        let take_turns = async {
+            for host in [router, node].into_iter().cycle() {
+                ranch.cluster.resume(host);
+                sleep(Duration::from_millis(100)).await;
+                ranch.cluster.pause(host);
+                sleep(Duration::from_millis(250)).await;
+            }
+        };
+        let write = async {
+            let mut client = Client::new(router.http_addr(), added["api_key"].as_str());
+            for round in 0..20 {
+                if round % 5 == 1 {
+                    ranch.cluster.reset_connections(router, node);
+                }
+                let response = client.write("notes", "hay.md", "hay").await.unwrap();
+                assert_eq!(response.status, 200, "write {round}: {}", response.text());
+            }
+        };
+        tokio::select! {
+            () = write => {}
+            () = take_turns => unreachable!("the turns never end"),
+        }
+        [router, node].into_iter().for_each(|host| ranch.cluster.resume(host));
     });
 }

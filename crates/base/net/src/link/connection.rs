@@ -178,12 +178,12 @@ impl Connection {
     async fn dial_loopback(
         addr: &str,
         key: &LoopbackKey,
-        round_trip: Duration,
+        dialer: &Dialer,
         faults: FaultReporter,
     ) -> io::Result<Self> {
-        let stream = connect(addr, round_trip).await?;
+        let stream = connect(addr, dialer.round_trip).await?;
         let caller = Caller { addr: stream.peer_addr().ok(), ..Caller::default() };
-        let stream = client_handshake(stream, key.client(), round_trip).await.map_err(|error| {
+        let stream = client_handshake(stream, key.client(), dialer).await.map_err(|error| {
             faults.report(if lacks_tls(&error) { peer_fault(NO_LOOPBACK_KEY) } else { error })
         })?;
         Ok(Self::new(tls_stream(stream), caller, None, faults))
@@ -207,11 +207,11 @@ impl Connection {
     pub(super) async fn dial(
         addr: &str,
         node: Option<NodeId>,
-        Dialer { security, revocations, round_trip }: &Dialer,
+        dialer @ Dialer { security, revocations, round_trip, .. }: &Dialer,
         faults: FaultReporter,
     ) -> io::Result<Self> {
         if let Security::Loopback(key) = security {
-            return Box::pin(Self::dial_loopback(addr, key, *round_trip, faults)).await;
+            return Box::pin(Self::dial_loopback(addr, key, dialer, faults)).await;
         }
         let stream = connect(addr, *round_trip).await?;
         let peer = stream.peer_addr().ok();
@@ -226,7 +226,7 @@ impl Connection {
             Some(expected) => material.client(expected.clone()),
             None => material.client_of_any_node(),
         };
-        let stream = client_handshake(stream, config, *round_trip).await;
+        let stream = client_handshake(stream, config, dialer).await;
         if stream.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
             host_names::RESOLVER.skip_latest(addr);
         }
@@ -339,12 +339,12 @@ async fn connect(addr: &str, round_trip: Duration) -> io::Result<TcpStream> {
 async fn client_handshake(
     stream: TcpStream,
     config: Result<Arc<ClientConfig>, rustls::Error>,
-    round_trip: Duration,
+    dialer: &Dialer,
 ) -> io::Result<TlsStream<TcpStream>> {
     // The name only selects machine keys. The verifier checks the identity instead.
     let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
     let handshake = TlsConnector::from(config.map_err(io::Error::other)?).connect(name, stream);
-    let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, round_trip);
+    let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, dialer.round_trip) + dialer.patience;
     with_timeout(timeout, "the TLS handshake", handshake).await.map(TlsStream::from)
 }
 

@@ -29,6 +29,8 @@ pub(super) struct Dialer {
     pub(super) revocations: Revocations,
     /// The round-trip time for which the timeouts allow.
     pub(super) round_trip: Duration,
+    /// Additional time for the TLS handshake.
+    pub(super) patience: Duration,
 }
 
 /// A gRPC channel to a node, with the last fault of its connection.
@@ -47,7 +49,7 @@ impl Dialer {
             let revoked = members.all.iter().filter(|it| it.revoked);
             revocations.write().extend(revoked.filter_map(|it| hex::decode(&it.key)));
         }
-        Self { security, revocations, round_trip: Duration::ZERO }
+        Self { security, revocations, round_trip: Duration::ZERO, patience: Duration::ZERO }
     }
 
     /// A dialer for a peer with this round-trip time, if that is known.

@@ -1,5 +1,9 @@
 //! The task that keeps a link connected: it connects, delivers replies, measures the round-trip
 //! time, and detects a dead peer.
+//!
+//! A process on an overbooked host runs only now and then. So silence counts only while this
+//! process runs, and each timeout gives the next attempt to connect more time. The wait for TCP
+//! does not grow, because the kernel accepts a connection even for a starved process.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -42,6 +46,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// ended.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(5);
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+/// Limits of the additional time for each step of a handshake. It doubles with each timeout.
+const PATIENCE_MIN: Duration = Duration::from_millis(500);
+const PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// The delay between attempts grows by that additional time, divided by this number.
+const BACKOFF_PART: u32 = 16;
 
 pub(super) struct LinkTask {
     pub(super) node: NodeId,
@@ -97,24 +106,25 @@ pub(super) enum LinkError {
 }
 
 impl LinkError {
-    /// Whether nothing listens at the address.
-    fn is_connection_refused(&self) -> bool {
+    fn is_caused_by(&self, kind: io::ErrorKind) -> bool {
         let first: &(dyn Error + 'static) = self;
-        iter::successors(Some(first), |&error| error.source()).any(|error| {
-            let error = error.downcast_ref::<io::Error>();
-            error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-        })
+        iter::successors(Some(first), |&error| error.source())
+            .any(|error| error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == kind))
+    }
+
+    fn is_timeout(&self) -> bool {
+        matches!(self, Self::Silent) || self.is_caused_by(io::ErrorKind::TimedOut)
     }
 }
 
 impl LinkTask {
     /// Runs until the task is aborted.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(mut self) {
         let mut logged: Vec<String> = Vec::new();
         let mut answered_at = String::new();
         loop {
             let addr = self.addresses.current();
-            let mut delay = RETRY_DELAY;
+            let mut delay = RETRY_DELAY + self.dialer.patience / BACKOFF_PART;
             let error = match self.connect(&addr).await {
                 Ok(connection) => {
                     answered_at.clone_from(&addr);
@@ -122,7 +132,7 @@ impl LinkTask {
                     let connected = Instant::now();
                     let error = self.serve(&addr, connection).await;
                     if connected.elapsed() >= STABLE_AFTER {
-                        delay = FIRST_RETRY_DELAY;
+                        (delay, self.dialer.patience) = (FIRST_RETRY_DELAY, Duration::ZERO);
                     }
                     error
                 }
@@ -132,7 +142,7 @@ impl LinkTask {
                         RESOLVER.skip_latest(&addr);
                     }
                     if addr == answered_at
-                        && error.is_connection_refused()
+                        && error.is_caused_by(io::ErrorKind::ConnectionRefused)
                         && self.state.liveness.record_refusal()
                     {
                         self.state.refused.notify_one();
@@ -141,6 +151,11 @@ impl LinkTask {
                 }
             };
             self.state.disconnect(&error.to_string());
+            self.dialer.patience = if error.is_timeout() {
+                (self.dialer.patience * 2).clamp(PATIENCE_MIN, PATIENCE_MAX)
+            } else {
+                Duration::ZERO
+            };
             // Repeated failures of one kind are logged once, even if several addresses take turns.
             let message = format!("{addr}: {error}");
             if !logged.contains(&message) {
@@ -180,7 +195,7 @@ impl LinkTask {
         let mut client = client_on(&channel);
         let (queue, frames) = self.queue_with_hello();
         let (sent, opening) = (Instant::now(), client.link(frames));
-        let opened = tokio::time::timeout(self.timeout(OPEN_TIMEOUT), opening).await;
+        let opened = tokio::time::timeout(self.open_timeout(), opening).await;
         let response = opened.map_err(|_| LinkError::Silent)?.map_err(|status| {
             warn_refused(self.node, &status);
             channel.explain(status)
@@ -200,6 +215,10 @@ impl LinkTask {
         // An idle data link has few samples, and learns late that the path has changed.
         let of_control = self.control.get().and_then(|link| link.round_trips.long());
         stretch(on_lan, self.state.round_trips.long().max(of_control).unwrap_or_default())
+    }
+
+    fn open_timeout(&self) -> Duration {
+        self.timeout(OPEN_TIMEOUT) + self.dialer.patience
     }
 
     /// The round trips of the link that carries no large messages, if there is one.
@@ -229,7 +248,7 @@ impl LinkTask {
         queue: FrameSender,
         mut inbound: Inbound,
     ) -> Result<NewConnection, LinkError> {
-        let first = tokio::time::timeout(self.timeout(OPEN_TIMEOUT), inbound.next()).await;
+        let first = tokio::time::timeout(self.open_timeout(), inbound.next()).await;
         let first = first.map_err(|_| LinkError::Silent)?.ok_or(LinkError::Closed)?;
         let first = first.map_err(|status| LinkError::Stream { status: Box::new(status) })?;
         let mut frames = first.frames();
@@ -286,7 +305,8 @@ impl LinkTask {
                     gap.as_mut().reset(active.pings.lock().gap_end().into());
                 }
                 lag = probe.late() => trips.record_lag(End::Local, lag, Instant::now()),
-                _ = tick.tick() => {
+                due = tick.tick() => {
+                    self.discount_pause(due.elapsed(), &mut alive_at);
                     if let Err(error) = self.check_silence(active, &mut alive_at) {
                         return error;
                     }
@@ -295,6 +315,15 @@ impl LinkTask {
                     self.negotiate_compression(&active.queue, &allowance);
                 }
             }
+        }
+    }
+
+    /// Does not count the time as silence for which this process could not send a ping.
+    fn discount_pause(&self, pause: Duration, alive_at: &mut Instant) {
+        if pause >= CHECK_INTERVAL {
+            let silence = self.state.liveness.silence().min(alive_at.elapsed());
+            let since = Instant::now().checked_sub(silence.saturating_sub(pause));
+            *alive_at = since.unwrap_or(*alive_at);
         }
     }
 
