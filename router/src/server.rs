@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, OptionFuture};
-use hyper_util::server::graceful::GracefulShutdown;
 use ranch_net::link::Listener;
 use ranch_platform::host::TcpStream;
 use ranch_proto::Shards;
@@ -53,6 +52,9 @@ const BACKLOG_TIME: Duration = Duration::from_millis(50);
 
 /// The most connections that the kernel queues for a listener, by Linux's default.
 const BACKLOG_MAX: u32 = 4_096;
+
+/// A set of connections, each of which holds a receiver.
+type Drain = watch::Sender<()>;
 
 /// How a router stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +150,7 @@ async fn accept_until(
     let port = listener.local_addr().map_or(0, |addr| addr.port());
     let protocol = Arc::new(protocol(&app, port, Arc::clone(&pauses)));
     let limit = ConnectionLimit::new(app.options.max_connections, app.budget.read_buffers.clone());
-    let mut drain = GracefulShutdown::new();
+    let mut drain = Drain::default();
     let mut connections = JoinSet::new();
     let counting = tokio::spawn(call_accounting::run(app.clone()));
     let confirming = tokio::spawn(confirmations::run(app.clone()));
@@ -161,8 +163,11 @@ async fn accept_until(
     // Connections count as older than a pause until all that the kernel had queued are accepted.
     let (mut earlier_pauses, mut backlog, mut accepted) = (0, None, 0_u32);
     // The kind of stop and the end of its notice, and the connections that are older than that.
-    let (mut notice, mut notified) = (None, GracefulShutdown::new());
-    while !matches!(notice, Some((Stop::Restart, _))) || notified.count() > 0 || arrived.is_some() {
+    let (mut notice, mut notified) = (None, Drain::default());
+    while !matches!(notice, Some((Stop::Restart, _)))
+        || notified.receiver_count() > 0
+        || arrived.is_some()
+    {
         let notice_over = OptionFuture::from(notice.map(|(_, end)| sleep_until(end)));
         let backlog_seen = OptionFuture::from(backlog.map(|(_, seen)| sleep_until(seen)));
         let may_accept = arrived.is_none() && (backlog.is_none() || accepted <= BACKLOG_MAX);
@@ -187,18 +192,18 @@ async fn accept_until(
                 earlier_pauses = backlog.take().map_or(earlier_pauses, |(count, _)| count);
                 // The older connections can no longer change anything, so their clients must
                 // connect again.
-                connections.spawn(std::mem::take(&mut drain).shutdown());
+                connections.spawn(close_all(std::mem::take(&mut drain)));
             }
             slot = limit.slot(), if arrived.is_some() => {
                 let Some(stream) = arrived.take() else { continue };
                 let (router, protocol) = (Arc::clone(&router), Arc::clone(&protocol));
-                let (watcher, mut stop, slot) = (drain.watcher(), stop.clone(), Arc::new(slot));
+                let (watcher, mut stop, slot) = (drain.subscribe(), stop.clone(), Arc::new(slot));
                 connections.spawn(async move {
                     let begun = tokio::select! {
                         begun = protocol.begin(stream) => begun,
                         // The client has sent no request yet.
                         _ = stop.changed() => None,
-                        () = slot.evicted() => None,
+                        _ = slot.evicted() => None,
                     };
                     if let Some(accepted) = begun {
                         protocol.serve(accepted, router, slot, watcher, earlier_pauses).await;
@@ -210,10 +215,10 @@ async fn accept_until(
     }
     drop(listener);
     app.stop();
-    connections.spawn(notified.shutdown());
+    connections.spawn(close_all(notified));
     let _ = tokio::time::timeout(CLOSE_NOTICE_TIME, all_ended(&mut connections)).await;
     drop(stopping);
-    let drained = futures_util::future::join(drain.shutdown(), all_ended(&mut connections));
+    let drained = futures_util::future::join(close_all(drain), all_ended(&mut connections));
     if tokio::time::timeout(app.options.drain_timeout, drained).await.is_err() {
         tracing::warn!(connections = connections.len(), "aborted requests that were still running");
     }
@@ -229,6 +234,12 @@ async fn accept_until(
 
 async fn notify(router: Arc<Router>, sending: Arc<tokio::sync::Mutex<()>>) {
     notifications::run(&router.background, &router.monitor, &sending).await;
+}
+
+/// Tells connections to close after their running requests, and waits until they have.
+async fn close_all(drain: Drain) {
+    drain.send_replace(());
+    drain.closed().await;
 }
 
 async fn all_ended(connections: &mut JoinSet<()>) {

@@ -222,6 +222,7 @@ impl DeadlineStream {
 
     /// Records that bytes arrived.
     fn received(&mut self) {
+        self.slot.set_idle(None);
         // After a delay, the end of the stream arrives together with the request. Tokio reads from
         // a new connection before it has any event for it, so only the kernel knows then.
         let is_new = self.activity.begun.load(Ordering::Relaxed) <= 1;
@@ -259,6 +260,7 @@ impl DeadlineStream {
         // On a multiplexed connection bytes may be pings and window updates, not heads.
         let multiplexed = self.activity.multiplexed.load(Ordering::Relaxed);
         let in_head = begun == 0 || (self.head_begun && !multiplexed);
+        self.slot.set_idle((!in_head && self.stalled.is_none()).then_some(self.quiet_since));
         let allowed = if in_head { self.timeouts.head } else { self.timeouts.idle };
         let deadline = self.quiet_since + allowed;
         if self.quiet_timer.deadline() > deadline {
@@ -297,9 +299,12 @@ impl DeadlineStream {
             // A client that still reads the end of a response is not idle.
             if self.stalled.take().is_some() && !self.head_begun {
                 self.quiet_since = Instant::now();
+                // The next read finds out whether the connection is idle now.
+                cx.waker().wake_by_ref();
             }
             return outcome;
         }
+        self.slot.set_idle(None);
         let allowed = self.timeouts.write;
         let timer = self.stalled.get_or_insert_with(|| Box::pin(tokio::time::sleep(allowed)));
         if timer.as_mut().poll(cx).is_ready() {

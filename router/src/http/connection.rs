@@ -15,14 +15,14 @@ use http::{Request, Version};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioTimer;
 use hyper_util::server::conn::auto::Builder;
-use hyper_util::server::graceful::Watcher;
 use ranch_net::tls::{Stream, plain_stream, tcp_of};
 use ranch_platform::host::TcpStream;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::http::body::Incoming;
 use crate::http::client_timeouts::{Activity, DeadlineStream, Timeouts};
-use crate::http::connection_limit::Slot;
+use crate::http::connection_limit::{Eviction, Slot};
 use crate::http::cors::Cors;
 use crate::http::https::HttpsFiles;
 use crate::http::pauses::Pauses;
@@ -133,7 +133,7 @@ impl Protocol {
         accepted: AcceptedConnection,
         handler: Arc<impl Handler>,
         slot: Arc<Slot>,
-        drain: Watcher,
+        mut drain: watch::Receiver<()>,
         earlier_pauses: u64,
     ) {
         let activity = Arc::new(Activity::default());
@@ -189,12 +189,18 @@ impl Protocol {
         });
         let guarded =
             DeadlineStream::new(stream, since, activity, Arc::clone(&slot), self.timeouts.clone());
-        let connection = builder.serve_connection(guarded, service).into_owned();
-        let connection = pin!(drain.watch(connection));
-        let ended = tokio::select! {
-            biased;
-            ended = wakeups::drive(connection) => ended,
-            () = slot.evicted() => Ok(()),
+        let mut connection = pin!(builder.serve_connection(guarded, service).into_owned());
+        let mut is_draining = false;
+        let ended = loop {
+            tokio::select! {
+                biased;
+                _ = drain.changed(), if !is_draining => is_draining = true,
+                ended = wakeups::drive(connection.as_mut()) => break ended,
+                eviction = slot.evicted() => if matches!(eviction, Eviction::Immediate) {
+                    break Ok(());
+                },
+            }
+            connection.as_mut().graceful_shutdown();
         };
         if let Err(error) = ended {
             // The client or a deadline ended it; nothing is wrong with the cluster.

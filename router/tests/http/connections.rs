@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use http::Method;
 use ranch_router::Options;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::client::{Client, raw, read_to_end};
-use crate::support::{Fault, LIMIT, NEVER, Router, WILL};
+use crate::support::client::{Client, EventStream, raw, read_to_end};
+use crate::support::{ANN, Fault, LIMIT, NEVER, Router, WILL};
 
 #[tokio::test]
 async fn http_1_0_1_1_and_2() {
@@ -192,6 +192,86 @@ async fn too_many_connections_are_told_to_come_back() {
     let deadline = Instant::now() + LIMIT;
     while router.client(WILL).get("/api/v2/select").await.status.as_u16() != 200 {
         assert!(Instant::now() < deadline, "a slot becomes free");
+    }
+}
+
+/// Repeats a read on new connections until the router admits one. Returns its client.
+async fn admitted(router: &Router, key: &str) -> Client {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let client = router.client(key);
+        if client.get("/api/v2/select").await.status == 200 {
+            return client;
+        }
+        assert!(Instant::now() < deadline, "idle connections lock another tenant out");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn router_for_one_connection() -> Router {
+    Router::with(Options { max_connections: 1, idle_timeout: NEVER, ..Router::options() }).await
+}
+
+#[tokio::test]
+async fn an_idle_connection_makes_room_for_a_tenant_with_fewer() {
+    let (router, started) = (router_for_one_connection().await, Instant::now());
+    let mut idle = TcpStream::connect(router.addr).await.unwrap();
+    let request =
+        format!("GET /api/v2/select HTTP/1.1\r\nHost: x\r\nAuthorization: {WILL}\r\n\r\n");
+    idle.write_all(request.as_bytes()).await.unwrap();
+    idle.peek(&mut [0]).await.unwrap();
+    admitted(&router, ANN).await;
+    assert!(started.elapsed() >= Duration::from_secs(3), "{:?}", started.elapsed());
+    let received = read_to_end(&mut idle).await;
+    assert!(received.starts_with("HTTP/1.1 200") && received.ends_with("\r\n\r\n"), "{received}");
+}
+
+#[tokio::test]
+async fn an_idle_http_2_connection_gets_goaway_first() {
+    const HEADERS: u8 = 1;
+    const SETTINGS: u8 = 4;
+    const GOAWAY: u8 = 7;
+
+    async fn wait_for_frame(stream: &mut TcpStream, kind: u8) {
+        let mut head = [u8::MAX; 9];
+        while head[3] != kind {
+            stream.read_exact(&mut head).await.unwrap();
+            let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+            stream.read_exact(&mut vec![0; length as usize]).await.unwrap();
+        }
+    }
+
+    let router = router_for_one_connection().await;
+    let mut fields = Vec::new();
+    let pseudo = [(":method", "GET"), (":scheme", "http"), (":path", "/api/v2/select")];
+    for (name, value) in [&pseudo[..], &[(":authority", "x"), ("authorization", WILL)]].concat() {
+        let [name, value] = [name, value].map(|it| [&[it.len() as u8], it.as_bytes()].concat());
+        fields.extend([vec![0], name, value].concat());
+    }
+    let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    request.extend([0, 0, 0, SETTINGS, 0, 0, 0, 0, 0]);
+    // The flags end the stream and its headers.
+    request.extend([0, 0, fields.len() as u8, HEADERS, 0b101, 0, 0, 0, 1]);
+    let mut idle = TcpStream::connect(router.addr).await.unwrap();
+    idle.write_all(&[request, fields].concat()).await.unwrap();
+    wait_for_frame(&mut idle, HEADERS).await;
+    admitted(&router, ANN).await;
+    tokio::time::timeout(LIMIT, wait_for_frame(&mut idle, GOAWAY)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watch_or_a_begun_request_keeps_its_connection() {
+    let (watched, begun) = (router_for_one_connection().await, router_for_one_connection().await);
+    let client = watched.client(WILL).with("accept", "text/event-stream");
+    let _watch = EventStream::open(&client, Method::GET, "/api/v2/watch", String::new()).await;
+    let mut slow = TcpStream::connect(begun.addr).await.unwrap();
+    let head = format!("GET /api/v2/select HTTP/1.1\r\nHost: x\r\nAuthorization: {WILL}\r\n");
+    slow.write_all(format!("{head}\r\n").as_bytes()).await.unwrap();
+    slow.peek(&mut [0]).await.unwrap();
+    slow.write_all(head.as_bytes()).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(3_500)).await;
+    for router in [&watched, &begun] {
+        router.client(ANN).get("/api/v2/select").await.says(503, "too many connections");
     }
 }
 

@@ -215,6 +215,18 @@ impl Share {
         }
     }
 
+    /// Counts this share for another owner, whatever the thresholds allow. It must not be part of
+    /// a numbered request.
+    #[must_use]
+    pub fn given_to(mut self, owner: Owner) -> Self {
+        let mut state = self.shares.0.lock();
+        subtract(&mut state.held, &self.holder.0, self.amount);
+        *state.held.entry(owner).or_default() += self.amount;
+        drop(state);
+        self.holder.0 = owner;
+        self
+    }
+
     /// Releases what the share has beyond `amount`.
     pub fn shrink_to(&mut self, amount: u64) {
         if amount < self.amount {
