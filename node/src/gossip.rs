@@ -4,6 +4,7 @@
 pub(crate) mod disk_admission;
 mod disk_needs;
 pub(crate) mod disk_shares;
+pub(crate) mod disk_waits;
 pub(crate) mod exchange;
 pub(crate) mod lagging_nodes;
 pub(crate) mod leader_tracker;

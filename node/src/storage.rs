@@ -3,6 +3,7 @@
 
 pub(crate) mod ballast;
 pub(crate) mod disk;
+pub(crate) mod disk_probe;
 pub(crate) mod dump;
 pub(crate) mod erasure;
 pub(crate) mod identity;

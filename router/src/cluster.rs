@@ -179,6 +179,11 @@ fn check_node(
             );
         }
     }
+    if reply.disk_wait_s > 0 {
+        let time = roughly(Duration::from_secs(reply.disk_wait_s));
+        let message = format!("the disk of {node} hangs: a write has been unfinished for {time}");
+        cluster.report_about(Check::DISK_HUNG, &node, message);
+    }
     for user in reply.disk_users.iter().filter(|it| it.is_refused) {
         let (tenant, size) = (format!("tenant {}", user.tenant), user.bytes >> 20);
         let message = format!(

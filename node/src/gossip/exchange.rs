@@ -92,6 +92,7 @@ impl Gossiper {
             node: self.cluster.node.0,
             disk_full: self.storage.disk.is_full(),
             disk_room_bytes: Some(self.reports.admission.room_of(self.cluster.node)),
+            disk_wait_s: self.cluster.disk_waits.own_s(),
             incarnation: replica.map_or(0, ReplicaId::incarnation),
             lacks_data: self.cluster.lacks_data(),
             log_end: self.storage.log.durable_sequence(),
@@ -119,6 +120,7 @@ impl Gossiper {
         }
         let node = NodeId(received.node);
         self.cluster.leaders.merge(node, &received.leading);
+        self.cluster.disk_waits.merge(received);
         for group in received.leading.iter().map(|led| GroupId(led.group)) {
             if self.cluster.leaders.table().leader(group) == Some(node) {
                 let needed = received.needed_logs.iter().find(|needed| needed.group == group.0);

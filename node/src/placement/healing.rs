@@ -66,9 +66,8 @@ impl Healing {
         let voters: Vec<_> = voters.map(|id| ReplicaId(id).node()).collect();
         let elapsed = std::mem::replace(&mut self.observed, Instant::now()).elapsed().min(STEP_MAX);
         let directory = cluster.directory();
-        let is_reachable = |node: NodeId| cluster.is_reachable(node);
         let delay = self.settings.delay(&directory);
-        self.presences.observe(&directory, &voters, is_reachable, elapsed, delay);
+        self.presences.observe(&directory, &voters, |node| cluster.condition(node), elapsed, delay);
         if !is_leader {
             *self.report.lock() = None;
             return Vec::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_groups::GroupCore;
-use ranch_placement::meta_voters;
+use ranch_placement::{Condition, meta_voters};
 use ranch_proto::schema::{EndMove, ShardRecord, meta_command::Action};
 use ranch_proto::{GroupId, NodeId, ReplicaId};
 use ranch_raft::group::{GroupError, Urgency};
@@ -78,7 +78,8 @@ impl Placement {
         }
         let voting = core.metrics().membership_config.membership().voter_ids().collect();
         let directory = self.cluster.directory();
-        let voters = meta_voters(&directory, &voting, |node| self.cluster.is_reachable(node));
+        let works = |node| self.cluster.condition(node) == Condition::Working;
+        let voters = meta_voters(&directory, &voting, works);
         let all =
             directory.nodes.values().map(|it| ReplicaId::new(NodeId(it.id), it.incarnation).0);
         let learners = all.filter(|replica| !voters.contains(replica)).collect();

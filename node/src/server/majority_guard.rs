@@ -290,6 +290,7 @@ impl Survey<'_> {
         let state = match self.statuses.get(&node) {
             _ if self.is_revoked(node) => "is revoked",
             None => "is down",
+            Some(status) if status.disk_wait_s > 0 => "has a hung disk",
             Some(_) if exit == Exit::Removal => return None,
             Some(status) if status.starting => "is starting",
             Some(status) if status.expects_stop && is_draining => "has just been drained",
@@ -351,7 +352,9 @@ mod tests {
             };
             let (groups, expects_stop) = (vec![group(0), group(1)], state.ends_with("drained"));
             let starting = state == "starting";
-            let reply = NodeStatusReply { groups, expects_stop, starting, ..<_>::default() };
+            let disk_wait_s = if state == "hung" { 30 } else { 0 };
+            let reply =
+                NodeStatusReply { groups, expects_stop, starting, disk_wait_s, ..<_>::default() };
             statuses.insert(NodeId(id), reply);
             statuses.retain(|node, _| node.0 != id || state != "down");
         }
@@ -375,6 +378,8 @@ mod tests {
             ("up up up up down", &[], ""),
             ("up down up up down", &[], ""),
             ("up up down", &all, "the meta group would have no majority, because n3 is down"),
+            ("up up hung", &all, "n3 has a hung disk"),
+            ("up hung up", &[], ""),
             ("up up up down revoked", &all, "n4 is down and n5 is revoked"),
             ("up up up down", &[Drain, Revocation, Discard], "n4 is down"),
             ("up up drained", &[Drain, Revocation, Discard], "n3 has just been drained"),

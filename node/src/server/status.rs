@@ -105,6 +105,7 @@ impl StatusReporter {
             groups,
             metrics,
             disk: Some(self.reports.admission.status()),
+            disk_wait_s: self.cluster.disk_waits.own_s(),
             disk_users: self.shortages.shares.status(&shards),
             tls_problems: self.cluster.links.options().security.problems(),
             versions: Some(SupportedVersions::ours().to_wire()),

@@ -49,6 +49,7 @@ use crate::replication::purge_logs::PurgeLogs;
 use crate::replication::step_down::StepDown;
 use crate::replication::suspensions::{self, AskPeers, PreviewLog};
 use crate::server::Loopback;
+use crate::storage::disk_probe::{self, ProbeDisks};
 use crate::storage::erasure::{self, Erase};
 use crate::verify::quarantine::{self, Quarantine};
 use crate::verify::rounds::{self, Rounds};
@@ -154,6 +155,9 @@ fn spawn_storage(tasks: &mut Supervisor, config: &Config, handles: &Handles) {
 
     let task = CheckDisks { shortages: shortages.clone(), leaderships: leaderships.clone() };
     tasks.spawn("check-disks", shortages::INTERVAL, task);
+
+    let task = ProbeDisks { storage: storage.clone(), cluster: cluster.clone(), probed_at: 0 };
+    tasks.spawn("probe-disks", disk_probe::INTERVAL, task);
 
     let task = WatchDatabases { storage: storage.clone(), running_at: Instant::now() };
     tasks.spawn("check-databases", HALF, task);

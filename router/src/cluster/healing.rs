@@ -18,12 +18,14 @@ pub(super) fn summarize(
     let leader = NodeId(cluster.meta.as_ref()?.leader?);
     let status = replies.get(&leader)?.as_ref()?.healing.as_ref()?;
     let nodes = status.nodes.iter().filter_map(|it| {
+        let reply = replies.get(&NodeId(it.node)).and_then(Option::as_ref);
+        let is_hung = reply.is_some_and(|reply| reply.disk_wait_s > 0);
         Some(NodeHealing {
             node: it.node,
             step: it.step().as_str_name().to_lowercase(),
             replace_in_s: it.in_s.filter(|_| it.step() != Step::Returning),
             replicas: it.replicas,
-            message: message(&directory.nodes.get(&NodeId(it.node))?.name, it),
+            message: message(&directory.nodes.get(&NodeId(it.node))?.name, it, is_hung),
         })
     });
     Some(Healing { delay_s: status.delay_s, paused_s: status.paused_s, nodes: nodes.collect() })
@@ -43,18 +45,19 @@ pub(super) fn check(directory: &Directory, cluster: &mut Cluster) {
     }
 }
 
-fn message(name: &str, healing: &schema::NodeHealing) -> String {
+fn message(name: &str, healing: &schema::NodeHealing, is_hung: bool) -> String {
+    let is_away = if is_hung { "has a hung disk" } else { "is away" };
     let time = healing.in_s.map(|seconds| roughly(Duration::from_secs(seconds)));
     let when = time.map_or_else(|| "later".to_owned(), |time| format!("in {time}"));
     match healing.step() {
-        Step::Delay => format!("{name} is away; its replacement starts {when}"),
+        Step::Delay => format!("{name} {is_away}; its replacement starts {when}"),
         Step::ManyAway => format!(
             "{name} has vanished together with other nodes, as in a network failure; its \
              replacement starts {when}"
         ),
-        Step::Paused => format!("{name} is away; its replacement starts after the pause, {when}"),
+        Step::Paused => format!("{name} {is_away}; its replacement starts after the pause, {when}"),
         Step::Off => format!(
-            "{name} is away, but healing is off; `ranch cluster set --replace-dead-after 10m` \
+            "{name} {is_away}, but healing is off; `ranch cluster set --replace-dead-after 10m` \
              turns it on"
         ),
         Step::Moving if healing.replicas == 0 => format!("another node takes the vote of {name}"),

@@ -75,5 +75,6 @@ pub(super) fn describe(directory: &Directory, replies: &StatusReplies, cluster: 
 fn works(voters: &Voters<'_>, replies: &StatusReplies, node: NodeId) -> bool {
     let Some(Some(reply)) = replies.get(&node) else { return false };
     !reply.disk.is_some_and(|disk| disk.full)
+        && reply.disk_wait_s == 0
         && voters.replica_on(reply).is_some_and(|replica| !replica.quarantined)
 }

@@ -102,6 +102,9 @@ pub trait Simulator: SimulatedLimits + Send + Sync {
     /// Blocks the log writer for the time that the disk needs for its batch.
     fn wait_for_log_disk(&'static self);
 
+    /// Whether the disk finishes no write at present.
+    fn is_disk_stalled(&self) -> bool;
+
     /// Reports bytes of the log that are written but not synced. A power failure may tear them.
     fn log_written(&'static self, file: &Path, bytes: Range<u64>);
 

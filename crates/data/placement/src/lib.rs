@@ -28,7 +28,7 @@ pub use healing::{Decision, LeaderView, MoveSettings, PAUSE_S_MAX, heal, paused_
 pub use home_zones::{plan_home_zones, shards_away_from, tenants_to_move_home};
 pub use loads::settle;
 pub use meta_voters::meta_voters;
-pub use presence::Presences;
+pub use presence::{Condition, Presences};
 pub use ranch_proto::directory::{SIZE_UNIT_BYTES, WORK_UNIT_US, available_nodes};
 pub use replan::{ShardPlacement, replan};
 pub use replicas::place_replicas;

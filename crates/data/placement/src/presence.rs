@@ -2,6 +2,9 @@
 //!
 //! Every node observes, so a new leader of the meta group continues the count. A restarted node
 //! begins at zero, which can only delay healing. The time of day is never used.
+//!
+//! A node whose disk hangs stores nothing, so it counts as away, but only for as long as its one
+//! unfinished write has lasted. The waits of a slow disk therefore never add up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +15,15 @@ use ranch_proto::{Directory, NodeId};
 const LOSSES_KEPT: Duration = Duration::from_hours(24);
 /// A return ends an absence after a tenth of the delay, and at the latest after this time.
 const STAY_MAX: Duration = Duration::from_mins(1);
+
+/// What an observer currently sees of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    Working,
+    /// It is connected, but one write to its disk has been unfinished for this time.
+    Hung(Duration),
+    Away,
+}
 
 /// What is known about one node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,20 +45,22 @@ pub(super) struct Presence {
 pub struct Presences(BTreeMap<NodeId, Presence>);
 
 impl Presences {
-    /// Records the current links, `elapsed` after the last call. The count restarts unless most of
-    /// the meta group's `voters` are connected, because the observer may be cut off itself.
+    /// Records each node's condition, `elapsed` after the last call. The count restarts unless most
+    /// of the meta group's `voters` work, because the observer may be cut off itself.
     /// `delay` is the absence after which a node is replaced.
     pub fn observe(
         &mut self,
         directory: &Directory,
         voters: &[NodeId],
-        is_connected: impl Fn(NodeId) -> bool,
+        condition: impl Fn(NodeId) -> Condition,
         elapsed: Duration,
         delay: Duration,
     ) {
-        let has_majority = voters.iter().filter(|id| is_connected(**id)).count() * 2 > voters.len();
+        let working = voters.iter().filter(|id| condition(**id) == Condition::Working);
+        let has_majority = working.count() * 2 > voters.len();
         let observe = |id: NodeId, is_lost: bool| {
-            let (is_connected, known) = (is_connected(id), self.0.get(&id));
+            let (condition, known) = (condition(id), self.0.get(&id));
+            let is_connected = condition == Condition::Working;
             let mut now = Presence { is_connected, is_lost, ..known.copied().unwrap_or_default() };
             let is_marked = is_lost && !known.is_some_and(|it| it.is_lost);
             if known.is_some_and(|it| it.is_connected != is_connected) {
@@ -60,6 +74,9 @@ impl Presences {
                 () if has_majority && !is_connected => now.absence,
                 () => Duration::ZERO,
             };
+            if let Condition::Hung(wait) = condition {
+                now.lasted = now.lasted.min(wait);
+            }
             let is_brief = has_majority && now.lasted + elapsed < STAY_MAX.min(delay / 10);
             now.absence = match () {
                 () if !is_connected => now.lasted,
@@ -97,8 +114,9 @@ mod tests {
             let mut presences = Presences::default();
             // The node is down for five seconds at a time, also at the end.
             for second in 0..(up_s + 5) * 200 {
-                let is_connected = |node: NodeId| node == own || second % (up_s + 5) < up_s;
-                presences.observe(&directory, &[own], is_connected, step, delay);
+                let is_up = |node: NodeId| node == own || second % (up_s + 5) < up_s;
+                let seen = |node| if is_up(node) { Condition::Working } else { Condition::Away };
+                presences.observe(&directory, &[own], seen, step, delay);
             }
             assert_eq!(presences.of(other).lasted >= delay, is_due, "up for {up_s} s");
         }

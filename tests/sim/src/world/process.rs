@@ -290,6 +290,10 @@ impl Simulator for Process {
         self.world.machine(self.host).small_disk_bytes.is_some()
     }
 
+    fn is_disk_stalled(&self) -> bool {
+        self.world.machine(self.host).stalled_until_ms > self.now_ms()
+    }
+
     /// The whole time passes before the write, because the engine holds locks during its fsync.
     fn wait_for_log_disk(&'static self) {
         if self.ending().is_some() {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ranch_placement::{LeaderView, MoveSettings, Presences, heal, meta_voters, place_replicas};
+use ranch_placement::{
+    Condition, LeaderView, MoveSettings, Presences, heal, meta_voters, place_replicas,
+};
 use ranch_proto::schema::{
     ClusterRecord, HealingStatus, Loads, NodeCapacity, NodeRecord, ShardLoad, ShardRecord,
     meta_command::Action, node_healing::Step,
@@ -116,8 +118,10 @@ impl World {
         for side in [&cut, &rest] {
             for id in side {
                 let (observer, minute) = (self.observers.entry(*id), Duration::from_mins(1));
-                let is_connected = |node: NodeId| side.contains(&node.0);
-                observer.or_default().observe(&self.directory, &ids, is_connected, minute, delay);
+                let seen = |node: NodeId| {
+                    if side.contains(&node.0) { Condition::Working } else { Condition::Away }
+                };
+                observer.or_default().observe(&self.directory, &ids, seen, minute, delay);
             }
         }
         let side = [cut, rest].into_iter().find(|it| is_majority(it, &voters)).unwrap_or_default();
