@@ -1,89 +1,13 @@
-"""Closing a client ends its watches without an error, whatever they are waiting for."""
+"""A client that several event loops use. See also clients/cases."""
 
 from __future__ import annotations
 
 import asyncio
 import gc
-import socket
-import threading
-import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from typing import TYPE_CHECKING
 
-import anyio
 import pytest
-from server import SILENT, Answer, Server
 
-from ranch_client import AsyncRanch, Ranch, Write
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-# Without the interruption, every wait takes at least 9 s.
-LIMIT_S = 5
-# Time for a watch to begin its wait, which nothing shows.
-SETTLE_S = 0.3
-
-
-@pytest.fixture(params=["changes", "response", "retry", "connection"])
-def url(request: pytest.FixtureRequest) -> Iterator[str | None]:
-    """Return an address at which a watch waits for the thing that the parameter names."""
-    if request.param == "changes":
-        yield None
-    elif request.param == "connection":
-        # A full backlog drops further handshakes.
-        with socket.create_server(("127.0.0.1", 0), backlog=0) as full, ExitStack() as stack:
-            stack.enter_context(socket.create_connection(full.getsockname()))
-            yield f"http://127.0.0.1:{full.getsockname()[1]}"
-    else:
-        busy = Answer(503, b"no leader", {"Retry-After": "30"})
-        with Server(SILENT if request.param == "response" else busy) as server:
-            yield server.url
-            # A busy machine may close the client before its request.
-            server.answers.clear()
-
-
-def test_closing_ends_a_watch_in_another_thread(url: str | None, phext: str) -> None:
-    with ThreadPoolExecutor() as threads:
-        with Ranch(url, "key" if url else None, phext=phext) as ranch:
-            changes = threads.submit(list, ranch.watch())
-            time.sleep(SETTLE_S)
-            assert not changes.done()
-        assert changes.result(LIMIT_S) == []
-
-
-@pytest.mark.anyio
-async def test_closing_ends_a_watch_in_another_task(url: str | None, phext: str) -> None:
-    async def close() -> None:
-        await anyio.sleep(SETTLE_S)
-        await ranch.close()
-
-    ranch = AsyncRanch(url, "key" if url else None, phext=phext)
-    with anyio.fail_after(LIMIT_S):
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(close)
-            assert [change async for change in ranch.watch()] == []
-
-
-def test_a_closed_client_delivers_nothing_more(ranch: Ranch) -> None:
-    ranch.batch([Write("a", "hay"), Write("b", "oats")])
-    begun, unused = ranch.watch(since=0), ranch.watch(since=0)
-    assert next(begun).path == "a"
-    ranch.close()
-    assert (list(begun), list(unused)) == ([], [])
-    with pytest.raises(RuntimeError, match="closed"):
-        ranch.watch()
-
-
-def test_other_clients_keep_their_watches(ranch: Ranch, phext: str) -> None:
-    ready = threading.Event()
-    with ThreadPoolExecutor() as threads:
-        change = threads.submit(next, ranch.watch(on_ready=lambda _: ready.set()))
-        assert ready.wait(LIMIT_S)
-        Ranch(phext=phext).close()
-        ranch.write("a", "hay")
-        assert change.result(LIMIT_S).path == "a"
+from ranch_client import AsyncRanch, Ranch
 
 
 # The connections of a loop that has ended are left to the garbage collector.

@@ -1,38 +1,24 @@
-"""What the client does not leave to the defaults of httpx: pools, keys in errors, and CAs."""
+"""What the client does not leave to the defaults of httpx: pools and CAs."""
 
 from __future__ import annotations
 
 import asyncio
-import gzip
 import io
 import pickle
 import ssl
 import threading
-import traceback
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from server import Answer, Server
-from test_contexts import NO_PHEXTS, key_sent_to, run_ranch
+from server import NO_PHEXTS, Server, run_ranch
 
-from ranch_client import AsyncRanch, Ranch, RanchError, UnavailableError, _pools
+from ranch_client import AsyncRanch, Ranch, UnavailableError, _pools
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-KEY = "pmb-v1-5a5a5a5a5a"
 # More than httpx allows by default.
 MANY = 110
-
-
-def test_watches_do_not_block_other_calls(phext: str) -> None:
-    with Ranch(phext=phext, timeout=20, patience=0) as ranch:
-        ranch.write("a", "hay")
-        watches = [ranch.watch(since=0) for _ in range(MANY)]
-        assert {next(watch).path for watch in watches} == {"a"}
-        ranch.write("b", "oats")
-        assert {next(watch).path for watch in watches} == {"b"}
 
 
 @pytest.mark.anyio
@@ -77,44 +63,6 @@ async def test_silent_pipes_do_not_block_other_transfers(phext: str) -> None:
         finally:
             ended.set()
             await waiting
-
-
-@pytest.mark.parametrize("key", [f"{KEY}\n", f" {KEY}\r\n", f"\ufeff{KEY}"])
-def test_a_key_from_a_file_is_accepted(key: str) -> None:
-    with Server() as server:
-        assert key_sent_to(server, url=server.url, key=key) == f"Bearer {KEY}"
-
-
-@pytest.mark.parametrize("key", [f"{KEY}\nx", f"{KEY}\0", f"{KEY}ä", f"“{KEY}”", "\n"])
-def test_an_invalid_key_is_refused_and_not_quoted(key: str) -> None:
-    for arguments in [("http://127.0.0.1:1", key), (key, "http://127.0.0.1:1")]:
-        with pytest.raises(ValueError, match="invalid") as raised:
-            Ranch(*arguments)
-        assert KEY not in "".join(traceback.format_exception(raised.value)) + repr(raised.value)
-
-
-def test_a_key_that_a_proxy_quotes_is_hidden() -> None:
-    refused = Answer(400, f"unknown token {KEY}".encode())
-    with Server(refused) as server, Ranch(server.url, KEY) as ranch:
-        with pytest.raises(RanchError, match=r"unknown token \*\*\*"):
-            ranch.read("a")
-        assert KEY not in repr(vars(ranch))
-
-
-def test_a_body_that_cannot_be_decompressed_is_requested_again() -> None:
-    broken = Answer(200, b"hay", {"Content-Encoding": "gzip"})
-    with Server(broken, NO_PHEXTS) as server, Ranch(server.url) as ranch:
-        assert not list(ranch.phexts())
-
-
-def test_a_body_is_compressed_only_while_the_router_offers_that() -> None:
-    plain, text = Answer(200, b"", {"X-Ranch-Revision": "7"}), "hay " * 2000
-    offer = Answer(200, b"", {**plain.headers, "Accept-Encoding": "gzip"})
-    with Server(offer, offer, Answer(415), plain, plain) as server, Ranch(server.url) as ranch:
-        assert [ranch.write("a", text) for _ in range(4)] == [7] * 4
-    codings = [it.headers.get("content-encoding") for it in server.received]
-    assert codings == [None, "gzip", "gzip", None, None]
-    assert gzip.decompress(server.received[1].body) == server.received[3].body == text.encode()
 
 
 def test_the_cas_of_the_system_are_trusted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

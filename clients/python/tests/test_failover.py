@@ -8,10 +8,9 @@ import ssl
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from server import SILENT, Answer, Server, events, json_answer
-from test_contexts import NO_PHEXTS, run_ranch
+from server import NO_PHEXTS, SILENT, Answer, Server, json_answer, run_ranch
 
-from ranch_client import AsyncRanch, Ranch, RanchError
+from ranch_client import Ranch, RanchError
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,16 +19,6 @@ DONE = Answer(200, b"Updated 3 bytes", {"ETag": '"7"', "X-Ranch-Revision": "7"})
 NOT_SERVING = json_answer({"status": "not serving"}, 503)
 # No test waits this long.
 NEVER_S = 3600
-
-
-@pytest.mark.anyio
-async def test_an_asynchronous_watch_moves_on() -> None:
-    change = {"revision": 7, "op": "write", "p": "p", "coordinate": "a", "bytes": 3}
-    stream = events(("change", {**change, "modified": "2026-01-02T03:04:05Z"}))
-    with Server(SILENT, health=NOT_SERVING) as bad, Server(stream) as good:
-        async with AsyncRanch(f"{bad.url}, {good.url}", "oats") as ranch:
-            assert (await anext(ranch.watch(since=6))).path == "a"
-    assert good.received[0].params["from"] == "6"
 
 
 def test_an_abandoned_connection_is_reset() -> None:
@@ -77,5 +66,3 @@ def test_a_stored_key_goes_only_to_its_own_routers(
         with pytest.warns(UserWarning, match="ranch login"):
             assert not list(Ranch([new.url, second.url], context="home").phexts())
     assert not new.received
-    with pytest.raises(ValueError, match="begin it with"):
-        Ranch("https://a.test,b.test", "oats")

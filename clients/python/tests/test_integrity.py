@@ -1,20 +1,17 @@
-"""No transfer succeeds with damaged bytes, or with a mixture of two versions."""
+"""No transfer of a local file succeeds with damaged or mixed bytes. See also clients/cases."""
 
 from __future__ import annotations
 
 import io
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
-from test_network import connect, start_relay
+from relays import start_relay
 from test_transfers import VIDEO, stop_in_the_middle
 
-from ranch_client import AsyncRanch, Ranch, RanchError, Read, Write
+from ranch_client import Ranch, RanchError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
 # The relay changes a bit of this text. It is repeated, because the relay reads in pieces.
@@ -22,24 +19,11 @@ MARK = "QQQQ"
 SMALL = MARK.encode() * 3
 LARGE = VIDEO[:2_000_000] + SMALL + VIDEO[2_000_000:]
 OTHER = VIDEO[::-1]
-SIZES = pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
 
 
 def stored(ranch: Ranch, path: str = "a.bin") -> bytes | None:
     file = ranch.read_file(path)
     return file.data if file else None
-
-
-@SIZES
-@pytest.mark.anyio
-async def test_a_damaged_upload_is_sent_again(ranch: Ranch, phext: str, data: bytes) -> None:
-    with start_relay() as relay:
-        relay.set(f"flip={MARK}")
-        async with AsyncRanch(relay.url, phext=phext) as other:
-            await other.upload("a.bin", data)
-        assert relay.set("none") > 1
-    assert stored(ranch) == data
-    assert len(list(ranch.history("a.bin"))) == 1
 
 
 def test_an_upload_that_has_ended_on_the_server_starts_over(ranch: Ranch) -> None:
@@ -55,35 +39,11 @@ def test_an_upload_that_has_ended_on_the_server_starts_over(ranch: Ranch) -> Non
     assert len(list(ranch.history("a.bin"))) == 2
 
 
-def test_damaged_writes_and_reads_are_repeated(phext: str) -> None:
-    text = SMALL.decode()
-    with start_relay() as relay, connect(relay.url, phext=phext) as ranch:
-        writes: tuple[Callable[[], object], ...] = (
-            partial(ranch.write, "a", text),
-            partial(ranch.write_file, "a", SMALL),
-            partial(ranch.batch, [Write("a", text)]),
-        )
-        for write in writes:
-            relay.set(f"flip={MARK}")
-            write()
-            assert relay.set("none") > 1
-            assert stored(ranch, "a") == SMALL
-        reads: tuple[Callable[[], object], ...] = (
-            lambda: str(ranch.read("a")),
-            lambda: str(stored(ranch, "a") or b"", "utf-8"),
-            lambda: ranch.batch([Read("a")])[0].text,
-        )
-        for read in reads:
-            relay.set(f"flip-response={MARK}")
-            assert read() == text
-            assert relay.set("none") > 1
-
-
 @pytest.mark.parametrize("kind", ["small", "large", "appended"])
 def test_a_damaged_download_is_repaired_or_fails(phext: str, tmp_path: Path, kind: str) -> None:
     file = tmp_path / "a.bin"
     data = {"small": SMALL, "large": LARGE, "appended": b"hay\n" * (1 << 20) + SMALL}[kind]
-    with start_relay() as relay, connect(relay.url, phext=phext) as ranch:
+    with start_relay() as relay, Ranch(relay.url, phext=phext) as ranch:
         ranch.upload("a.bin", data.removesuffix(SMALL) if kind == "appended" else data)
         if kind == "appended":
             ranch.append("a.bin", SMALL.decode())
@@ -145,9 +105,7 @@ def test_equal_uploads_at_the_same_time_all_succeed(ranch: Ranch) -> None:
             ranch.upload("a.bin", VIDEO)
 
     ranch.upload("a.bin", VIDEO, on_progress=overtake)
-    with ThreadPoolExecutor() as pool:
-        assert all(pool.map(ranch.upload, ["a.bin"] * 3, [OTHER] * 3))
-    assert stored(ranch) == OTHER
+    assert stored(ranch) == VIDEO
 
 
 def test_two_downloads_to_one_file_do_not_mix(ranch: Ranch, tmp_path: Path) -> None:

@@ -9,8 +9,7 @@ import traceback
 import httpx
 import pytest
 from ports import reserve_port
-from server import Server
-from test_contexts import NO_PHEXTS
+from server import NO_PHEXTS, Server
 
 from ranch_client import AsyncRanch, Ranch, UnavailableError
 

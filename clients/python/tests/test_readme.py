@@ -1,4 +1,4 @@
-"""The examples of README.md print what their comments say."""
+"""The examples of README.md print what their comments say, and the example service works."""
 
 from __future__ import annotations
 
@@ -49,6 +49,19 @@ def test_python(source: str) -> None:
     with Server(*answers) as claude:
         assert _run(command, ANTHROPIC_BASE_URL=claude.url, ANTHROPIC_API_KEY="none") == expected
     assert b"File created successfully" in claude.received[1].body
+
+
+def test_the_example_service(phext: str) -> None:
+    example = Path(__file__).parents[1] / "examples/agent_service.py"
+    assert _run([sys.executable, str(example), phext]) == [
+        "ann/notes.md b'likes hay'",
+        r"ann/tool.log b'ok\x1c'",
+        "2 scrolls erased",
+        "2 scrolls left",
+        "disabled",
+    ]
+    with Ranch(key=os.environ["RANCH_ADMIN_KEY"]) as admin:
+        assert admin.tenant(phext) is None
 
 
 def test_shell() -> None:

@@ -1,4 +1,4 @@
-"""Uploads and downloads that continue after interruptions, and skip what the other side has."""
+"""Transfers of local files and streams skip what the other side has. See also clients/cases."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 import pytest
+from relays import start_relay
 from server import Answer, Server
-from test_network import connect, start_relay
 
-from ranch_client import AsyncRanch, ChangedError, Ranch, RanchError, Read, Write, _parts
+from ranch_client import AsyncRanch, ChangedError, Ranch, RanchError, _parts
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -62,7 +62,7 @@ def test_both_searches_agree_at_the_edges_of_steps() -> None:
 
 def test_only_what_the_other_side_lacks_is_transferred(phext: str, tmp_path: Path) -> None:
     file = tmp_path / "ride.mp4"
-    with start_relay() as relay, connect(relay.url, phext=phext) as ranch:
+    with start_relay() as relay, Ranch(relay.url, phext=phext) as ranch:
         with pytest.raises(InterruptedError):
             ranch.upload("ride.mp4", VIDEO, on_progress=stop_in_the_middle)
         arrived: list[int] = []
@@ -80,16 +80,6 @@ def test_only_what_the_other_side_lacks_is_transferred(phext: str, tmp_path: Pat
         assert relay.set("none") < 1 << 20
     assert file.read_bytes() == EDITED
     assert list(tmp_path.iterdir()) == [file]
-
-
-@pytest.mark.parametrize("rule", ["break-after=700000", "body-limit=400000"])
-def test_transfers_pass_a_bad_link(phext: str, rule: str) -> None:
-    with start_relay() as relay, connect(relay.url, phext=phext) as ranch:
-        relay.set(rule)
-        ranch.upload("ride.mp4", VIDEO)
-        ranch.download("ride.mp4", copy := io.BytesIO())
-        assert relay.set("none") > 0
-    assert copy.getvalue() == VIDEO
 
 
 @pytest.mark.anyio
@@ -121,15 +111,6 @@ def test_attributes_travel_with_a_file(ranch: Ranch, tmp_path: Path, data: bytes
     with pytest.raises(ChangedError):
         ranch.upload("run.sh", file, if_revision=0)
     assert ranch.download("missing", copy) is None
-
-
-def test_batches_carry_attributes_and_appends_begin_lines(ranch: Ranch) -> None:
-    ranch.batch([Write("todo", "hay", mtime=MTIME, executable=True)])
-    (read,) = ranch.batch([Read("todo")])
-    assert (read.mtime, read.executable) == (MTIME, True)
-    ranch.append("todo", "oats\n", new_line=True)
-    ranch.append("todo", "bran", new_line=True)
-    assert str(ranch.read("todo")) == "hay\noats\nbran"
 
 
 def test_a_file_that_changes_is_not_stored(ranch: Ranch, tmp_path: Path) -> None:

@@ -2,7 +2,7 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import { checkedText, checkOptions } from './arguments.js';
+import { checkedText, checkOptions, named } from './arguments.js';
 import { type ConnectionSettings, connection } from './connection.js';
 import {
   type Answer,
@@ -24,7 +24,7 @@ import {
   keysPath,
   type Rule,
 } from './keys.js';
-import { children, type Listed, toEntry, withTexts } from './listings.js';
+import { children, type Listed, toEntry, withContents, withTexts } from './listings.js';
 import { Lease, type Lock, type LockOptions } from './lock.js';
 import {
   attributes,
@@ -35,8 +35,7 @@ import {
   revision,
 } from './metadata.js';
 import { HISTORY, LIST, Pages, SEARCH } from './pages.js';
-import { hex } from './parts.js';
-import { encode } from './paths.js';
+import { canonical, encode } from './paths.js';
 import type {
   Batch,
   HistoryResult,
@@ -45,6 +44,17 @@ import type {
   Watch,
   WatchChange,
 } from './schema.js';
+import {
+  type NewTenant,
+  SETTINGS,
+  settingsJson,
+  statsOf,
+  type Tenant,
+  type TenantSettings,
+  type TenantStats,
+  tenantOf,
+  tenantPath,
+} from './tenants.js';
 import { SMALL_BYTES, Transfer } from './transfer.js';
 import {
   isSuccess,
@@ -52,6 +62,7 @@ import {
   PATIENCE_MS_MAX,
   type Request,
   Retry,
+  randomKey,
   sleep,
   Transport,
 } from './transport.js';
@@ -65,6 +76,8 @@ import type {
   Entry,
   Erasure,
   Expiry,
+  Export,
+  ExportedFile,
   Hit,
   Idempotency,
   Meaning,
@@ -97,6 +110,8 @@ const SILENCE_MS_MAX = 35_000;
 const WAIT_S_MAX = 20;
 /** The pause between the requests of a watch or a wait that cannot hold a connection. */
 const POLL_MS = 1_000;
+/** Tenants on one page of their list. */
+const TENANTS_PAGE = 1_000;
 
 // The names of options that several methods share.
 const COMMON = ['phext', 'signal'] as const;
@@ -131,6 +146,7 @@ export interface Condition {
 
 type ChangeOptions = Options & Idempotency;
 type KeyChangeOptions = Omit<ChangeOptions, 'phext'>;
+type ForceOptions = KeyChangeOptions & { force?: boolean };
 type FileOptions = ChangeOptions & Condition & Expiry & Attributes & { mediaType?: string };
 type ReadOptions = Options & { at?: At; stale?: boolean };
 type ListOptions = Options & {
@@ -324,7 +340,7 @@ export class Ranch {
   /**
    * Calls `work` while holding a lock, and returns its result. The lock is the scroll at `path`,
    * which is renewed meanwhile. Throws a `LockTimeoutError` if it is not free within `waitS`, and a
-   * `LockLostError` after work that has lost it.
+   * `LockLostError` after work that has lost it. A cancelled call releases what it may have acquired.
    */
   async lock<T>(
     path: string,
@@ -333,7 +349,7 @@ export class Ranch {
   ): Promise<T> {
     checkOptions(options, [...COMMON, 'ttlS', 'waitS']);
     const lease = new Lease(this, path, options);
-    await lease.acquire(options);
+    await lease.acquire(options, (since, waitS) => this.#pollLock(path, since, waitS, options));
     return lease.hold(work);
   }
 
@@ -405,11 +421,9 @@ export class Ranch {
     const name = folder.replace(/^\.\//, '').replace(/^\/+|\/+$/g, '');
     // The mark would hide named coordinates, so only a name with a wildcard gets it.
     const pattern = name && `${name.includes('*') ? './' : ''}${name}/`;
-    // An age moves on between pages, and only a plain list names its revision.
-    const pinned = this.#list(pattern, { ...options, limit: 1 });
-    if (pinned.at !== undefined) await Array.fromAsync(pinned);
+    const at = options.at === undefined ? undefined : await this.#revision(pattern, options);
     // With all nine components, each numeric coordinate is a group.
-    return children(this.#list(pattern, { ...options, at: pinned.at }, 9));
+    return children(this.#list(pattern, { ...options, at }, 9));
   }
 
   /**
@@ -421,10 +435,7 @@ export class Ranch {
   async snapshot(pattern = '', options: Options & { texts?: boolean } = {}): Promise<Snapshot> {
     checkOptions(options, [...COMMON, 'texts']);
     this.#checkOnePhext(options);
-    // A poll without a start has no changes.
-    const poll = this.#watchRequest(pattern, options, { wait: 0 });
-    const answer = await this.#transport.success(poll, options.signal);
-    const { revision }: Watch = documentOf(answer, 'revision');
+    const revision = await this.#revision(pattern, options);
     const entries = (at?: number) => Array.fromAsync(this.list(pattern, { ...options, at }));
     try {
       return { revision, entries: await entries(revision) };
@@ -433,6 +444,20 @@ export class Ranch {
       // The history lacks a version that was just replaced. The watch still misses nothing.
       return { revision, entries: await entries() };
     }
+  }
+
+  /**
+   * Reads the texts and files of a folder or pattern at one revision, whatever changes. The phext `*`
+   * stands for all. `at` exports an earlier state. The result's `files` are fetched a few MiB at a
+   * time, and a larger one whole. They throw a `GoneError` if the history has lost that revision
+   * meanwhile.
+   */
+  async export(pattern: string, options: Options & { at?: At } = {}): Promise<Export> {
+    checkOptions(options, [...COMMON, 'at']);
+    // An empty pattern may be an unset variable, and would export everybody's scrolls.
+    encode(named('the pattern', pattern));
+    const revision = await this.#revision(pattern, options);
+    return { revision, files: this.#export(pattern, { ...options, at: revision }) };
   }
 
   /**
@@ -629,11 +654,19 @@ export class Ranch {
     return this.#transfer('copy', source, target, options);
   }
 
-  /** Deletes all scrolls that `list` shows for a pattern; `*` is the whole phext. */
-  async deleteAll(pattern: string, options: RangeOptions = {}): Promise<Report> {
-    checkOptions(options, RANGE);
+  /**
+   * Deletes all scrolls that `list` shows for a pattern; `*` is the whole phext. `erase` also erases
+   * the pattern's history, so nothing can be restored. `erasure` of the result then names the copies
+   * that stay.
+   */
+  async deleteAll(
+    pattern: string,
+    options: RangeOptions & { erase?: boolean } = {},
+  ): Promise<Report> {
+    checkOptions(options, [...RANGE, 'erase']);
     this.#checkOnePhext(options);
-    return this.#range('DELETE', `delete/${encode(pattern)}`, options, { recursive: true });
+    const more = { recursive: true, erase: options.erase || undefined };
+    return this.#range('DELETE', `delete/${encode(pattern)}`, options, more);
   }
 
   /**
@@ -746,8 +779,7 @@ export class Ranch {
       revision: item.revision,
       modified: new Date(item.modified),
     });
-    const request = { method: 'GET', path: 'phexts' };
-    return new Pages<PhextsResult>(this.#transport, request, LIST, options).each(convert);
+    return this.#phexts(options).each(convert);
   }
 
   /** Returns the storage of the tenant, and how far back its history is complete. */
@@ -768,6 +800,95 @@ export class Ranch {
         ...(storage.quota_bytes !== null && { quota: storage.quota_bytes }),
       }),
     };
+  }
+
+  /** Creates a tenant with a key. This and the other calls for tenants need an admin key. */
+  async addTenant(
+    tenant: string,
+    options: TenantSettings & KeyChangeOptions = {},
+  ): Promise<NewTenant> {
+    checkOptions(options, [...KEY_CHANGE, ...SETTINGS]);
+    const body = JSON.stringify({ ...settingsJson(options), tenant_id: tenant });
+    const answer = await this.#once({ method: 'POST', path: 'admin/tenants/add', body }, options);
+    const added = documentOf(answer, 'api_key');
+    return { id: added.tenant_id, secret: added.api_key };
+  }
+
+  /** Returns a tenant's status and settings; null if there is no such tenant. */
+  async tenant(tenant: string, options: Pick<Options, 'signal'> = {}): Promise<Tenant | null> {
+    checkOptions(options, ['signal']);
+    const request = { method: 'GET', path: tenantPath(tenant) };
+    const answer = await this.#transport.unless('no-tenant', request, options.signal);
+    return answer && tenantOf(documentOf(answer, 'tenant_id'));
+  }
+
+  /** Lists all tenants. */
+  async tenants(options: Pick<Options, 'signal'> = {}): Promise<Tenant[]> {
+    checkOptions(options, ['signal']);
+    const tenants: Tenant[] = [];
+    let after: string | undefined;
+    do {
+      const request = {
+        method: 'GET',
+        path: 'admin/tenants',
+        params: { limit: TENANTS_PAGE, after },
+      };
+      const page = documentOf(await this.#transport.success(request, options.signal), 'tenants');
+      tenants.push(...page.tenants.map(tenantOf));
+      after = page.next;
+    } while (after);
+    return tenants;
+  }
+
+  /** Returns a tenant's storage and calls. */
+  async tenantStats(tenant: string, options: Pick<Options, 'signal'> = {}): Promise<TenantStats> {
+    checkOptions(options, ['signal']);
+    const request = { method: 'GET', path: `${tenantPath(tenant)}/stats` };
+    const answer = await this.#transport.success(request, options.signal);
+    return statsOf(documentOf(answer, 'storage_used_bytes'));
+  }
+
+  /**
+   * Changes only the given settings. `null` removes a limit, or restores the default. A quota that
+   * has no room for the tenant's earlier versions needs `force`.
+   */
+  async setTenant(tenant: string, options: TenantSettings & ForceOptions = {}): Promise<Tenant> {
+    checkOptions(options, [...KEY_CHANGE, ...SETTINGS, 'force']);
+    return this.#changeTenant(tenant, settingsJson(options), options);
+  }
+
+  /** Refuses all of a tenant's keys. Its data and keys stay. */
+  async disableTenant(tenant: string, options: KeyChangeOptions = {}): Promise<Tenant> {
+    checkOptions(options, KEY_CHANGE);
+    return this.#changeTenant(tenant, { enabled: false }, options);
+  }
+
+  /** Lets a disabled tenant's keys work again. */
+  async enableTenant(tenant: string, options: KeyChangeOptions = {}): Promise<Tenant> {
+    checkOptions(options, KEY_CHANGE);
+    return this.#changeTenant(tenant, { enabled: true }, options);
+  }
+
+  /**
+   * Deletes a tenant and all its data permanently, and returns whether there was one. The call ends
+   * when the id is free again. If the tenant's last archive has failed or is outdated, the purge
+   * needs `force`.
+   */
+  async purgeTenant(tenant: string, options: ForceOptions = {}): Promise<boolean> {
+    checkOptions(options, [...KEY_CHANGE, 'force']);
+    const { signal } = options;
+    const params = { purge: true, force: options.force || undefined };
+    const request = withIdempotencyKey(
+      { method: 'DELETE', path: tenantPath(tenant), params },
+      options,
+    );
+    const answer = await this.#transport.unless('no-tenant', request, signal);
+    let status = answer && documentOf(answer, 'tenant_id').status;
+    while (status === 'purging') {
+      await sleep(POLL_MS, signal);
+      status = (await this.tenant(tenant, { signal }))?.status;
+    }
+    return answer !== null;
   }
 
   /** Creates a key of a tenant, and returns it with its secret. The client needs an admin key. */
@@ -818,6 +939,12 @@ export class Ranch {
     return this.#revokeKey(CHILDREN, keyId, options);
   }
 
+  async #changeTenant(tenant: string, fields: object, options: ForceOptions): Promise<Tenant> {
+    const [params, body] = [{ force: options.force || undefined }, JSON.stringify(fields)];
+    const request = { method: 'PATCH', path: tenantPath(tenant), params, body };
+    return tenantOf(documentOf(await this.#once(request, options), 'tenant_id'));
+  }
+
   async #addKey(
     path: string,
     options: KeyOptions & KeyChangeOptions,
@@ -856,6 +983,54 @@ export class Ranch {
     const at = moment(options.at ?? (deleted && 0));
     const more = { after: options.after, at, deleted, hashes: options.hashes || undefined, group };
     return new Pages(this.#transport, this.#request('GET', path, options, more), LIST, options);
+  }
+
+  #phexts(options: Pick<Options, 'signal'>, at?: number): Pages<PhextsResult> {
+    const request = { method: 'GET', path: 'phexts', params: { at } };
+    return new Pages(this.#transport, request, LIST, options);
+  }
+
+  /** The tenant's revision, now or at a moment. An age would move on between requests. */
+  async #revision(pattern: string, options: Options & { at?: At }): Promise<number> {
+    if (options.at === undefined) {
+      // A poll without a start has no changes.
+      const poll = this.#watchRequest(pattern, options, { wait: 0 });
+      return documentOf(await this.#transport.success(poll, options.signal), 'revision').revision;
+    }
+    // Only a plain list names its revision.
+    const phext = this.#p(options) === '*' ? DEFAULT_PHEXT : options.phext;
+    const pinned = this.#list(pattern, { ...options, phext, limit: 1 });
+    await Array.fromAsync(pinned);
+    return Number(pinned.at);
+  }
+
+  async *#export(pattern: string, options: Options & { at: number }): AsyncGenerator<ExportedFile> {
+    const name = this.#p(options) ?? DEFAULT_PHEXT;
+    const names = name === '*' ? this.#phexts(options, options.at).each((it) => it.p) : [name];
+    for await (const phext of names) {
+      const inPhext = { ...options, phext };
+      yield* withContents(this, this.#list(pattern, inPhext), inPhext);
+    }
+  }
+
+  /** Waits once for a change of a lock. Returns the tenant's revision, unless the poll has failed. */
+  async #pollLock(
+    path: string,
+    since: number | undefined,
+    waitS: number,
+    options: Options,
+  ): Promise<number | undefined> {
+    const release = this.#transport.holdConnection();
+    if (!release) return undefined;
+    const { closed } = this.#transport;
+    const signal = AbortSignal.any(options.signal ? [options.signal, closed] : [closed]);
+    try {
+      const poll = this.#watchRequest(canonical(path), options, { from: since, wait: waitS });
+      const reply = await this.#transport.attempt(poll, signal);
+      return isSuccess(reply) ? documentOf(reply, 'revision').revision : undefined;
+    } finally {
+      release();
+    }
   }
 
   #watchRequest(pattern: string, options: Options, more: Request['params']): Request {
@@ -1040,13 +1215,8 @@ function unlessAll(phext: string | undefined): string | undefined {
 }
 
 function withIdempotencyKey(request: Request, { idempotencyKey }: Idempotency): Request {
-  const headers = { ...request.headers, 'Idempotency-Key': idempotencyKey ?? randomHex(16) };
+  const headers = { ...request.headers, 'Idempotency-Key': idempotencyKey ?? randomKey() };
   return { ...request, headers, isWrite: true };
-}
-
-function randomHex(bytes: number): string {
-  // `crypto.randomUUID` only exists on pages from HTTPS and localhost.
-  return hex(crypto.getRandomValues(new Uint8Array(bytes)));
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: JSON of the server

@@ -141,6 +141,10 @@ export function refusal(answer: Answer): RanchError {
   if (problem.type === `${PROBLEM}not-found`) {
     message = `no such route: ${CHECK_URL}, without /api/v2 or /mcp, or upgrade the server`;
   }
+  if (problem.type === `${PROBLEM}delimiter`) {
+    const call = "writeFile(path, new TextEncoder().encode(text), { mediaType: 'text/plain' })";
+    message += `. To store a file, call ${call}`;
+  }
   return new Kind(`${message} (HTTP ${status})`, status, problem);
 }
 

@@ -14,6 +14,7 @@ export {
 export type { ChildKeyOptions, Key, KeyOptions, Rule } from './keys.js';
 export type { Lock, LockOptions } from './lock.js';
 export { canonical, literal } from './paths.js';
+export type { NewTenant, Tenant, TenantSettings, TenantStats } from './tenants.js';
 export type {
   At,
   Attributes,
@@ -25,6 +26,8 @@ export type {
   Entry,
   Erasure,
   Expiry,
+  Export,
+  ExportedFile,
   Hit,
   Idempotency,
   Meaning,

@@ -1,6 +1,7 @@
 // The keys of tenants, and their JSON.
 
 import { checkOptions } from './arguments.js';
+import { tenantPath } from './tenants.js';
 
 /** Allows access to the scrolls that `pattern` selects in `phext`. Without either, to all. */
 export interface Rule {
@@ -56,7 +57,7 @@ export interface KeyJson {
 export const CHILDREN = 'keys';
 
 export function keysPath(tenant: string): string {
-  return `admin/tenants/${encodeURIComponent(tenant)}/keys`;
+  return `${tenantPath(tenant)}/keys`;
 }
 
 export function keyRequest(options: KeyOptions): string {

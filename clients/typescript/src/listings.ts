@@ -1,10 +1,10 @@
-// The entries of a list, with their texts or counted by folder.
+// The entries of a list: with their texts, with all contents, or counted by folder.
 
 import type { Ranch } from './client.js';
-import { RanchError } from './errors.js';
+import { GoneError, RanchError } from './errors.js';
 import type { Pages } from './pages.js';
 import type { ListResult } from './schema.js';
-import type { At, Child, Entry, Options, Result } from './types.js';
+import type { At, Child, Entry, ExportedFile, Options, Result } from './types.js';
 
 /** Scrolls and bytes in one batch of reads. The texts may grow to the server's limit of 16 MiB. */
 const [READS_MAX, READ_BYTES_MAX] = [1_000, 8 << 20];
@@ -32,7 +32,7 @@ export async function* withTexts(
 ): AsyncGenerator<Entry> {
   for await (const page of pages) {
     const options = { phext, signal, at: pages.at };
-    for (const group of groups(page.map(toEntry))) {
+    for (const group of groups(page.map(toEntry), (it) => (it.mediaType ? 0 : it.size))) {
       const texts = group.filter((entry) => !entry.mediaType);
       const results = await read(ranch, texts, options);
       for (const listed of group) {
@@ -49,10 +49,33 @@ export async function* withTexts(
   }
 }
 
-function* groups(entries: Entry[]): Generator<Entry[]> {
+/** Reads the contents of a list at a revision, a few MiB at a time. */
+export async function* withContents(
+  ranch: Ranch,
+  pages: Pages<Listed>,
+  options: PastOptions & { phext: string },
+): AsyncGenerator<ExportedFile> {
+  const encoder = new TextEncoder();
+  for await (const page of pages) {
+    for (const group of groups(page.map(toEntry), (it) => it.size)) {
+      const results = await read(ranch, group, { ...options, files: true });
+      for (const entry of group) {
+        const { data: bytes, text } = results.get(entry) ?? {};
+        let data = text === undefined ? bytes : encoder.encode(text);
+        data ??= (await ranch.readFile(entry.path, options))?.data;
+        if (!data)
+          throw new GoneError(`${entry.path} was erased during the export: begin it again`);
+        const { size: _, ...rest } = entry;
+        yield { ...rest, phext: options.phext, data };
+      }
+    }
+  }
+}
+
+function* groups(entries: Entry[], sizeOf: (entry: Entry) => number): Generator<Entry[]> {
   let [group, bytes]: [Entry[], number] = [[], 0];
   for (const entry of entries) {
-    const size = entry.mediaType ? 0 : entry.size;
+    const size = sizeOf(entry);
     if (group.length === READS_MAX || (group.length && bytes + size > READ_BYTES_MAX)) {
       yield group;
       [group, bytes] = [[], 0];
@@ -63,13 +86,13 @@ function* groups(entries: Entry[]): Generator<Entry[]> {
   yield group;
 }
 
-/** Reads in one batch, unless the texts are too large for that. */
+/** Reads in one batch, unless the scrolls are too large for that. */
 async function read(
   ranch: Ranch,
   entries: Entry[],
-  options: PastOptions,
+  options: PastOptions & { files?: boolean },
 ): Promise<Map<Entry, Result | undefined>> {
-  if (!entries.length) return new Map();
+  if (!entries[0] || entries[0].size > READ_BYTES_MAX) return new Map();
   try {
     const reads = entries.map(({ path }) => ({ op: 'read' as const, path }));
     const results = await ranch.batch(reads, { ...options, atomic: false });

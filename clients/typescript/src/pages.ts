@@ -59,8 +59,9 @@ export class Pages<Item> {
       params.limit = this.left < (size ?? HISTORY_LIMIT_MAX) ? this.left : size;
       const answer = await this.#transport.success({ ...this.#request, params }, signal);
       const body = documentOf(answer, 'results');
-      // Grouped lists do not name their revision.
-      if (params.at !== undefined && !params.group) Object.assign(params, pinned(answer, body));
+      // Groups and phexts do not name their revision, so their moment must be one.
+      const namesRevision = !params.group && this.#request.path !== 'phexts';
+      if (params.at !== undefined && namesRevision) Object.assign(params, pinned(answer, body));
       if (body.meaning) onMeaning?.(body.meaning);
       const results: Item[] = body.results.slice(0, this.left);
       this.left -= results.length;

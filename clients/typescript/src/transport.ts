@@ -5,6 +5,7 @@ import { compressed } from './compression.js';
 import type { Connection } from './connection.js';
 import { type Answer, isWebPage, RanchError, refusal, UnavailableError } from './errors.js';
 import { HASH, hashOf } from './hashes.js';
+import { hex } from './parts.js';
 import { type Route, Routers } from './routers.js';
 import { type Body, type BodyOptions, prepared, upload } from './upload.js';
 import { Watchdog } from './watchdog.js';
@@ -218,6 +219,11 @@ function retryAfterMs(failure: Failure): number {
   return ms > 0 ? Math.min(ms, RETRY_AFTER_MS_MAX) : 0;
 }
 
+/** A new idempotency key. `crypto.randomUUID` only exists on pages from HTTPS and localhost. */
+export function randomKey(): string {
+  return hex(crypto.getRandomValues(new Uint8Array(16)));
+}
+
 export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
@@ -395,7 +401,7 @@ export class Transport {
       return new ConnectionError(new Error('it is too late to repeat the request'));
     }
     const holdMs = 1_000 * Number(request.params?.wait ?? 0);
-    const watchdog = this.#watchdog(route, this.#timeout, holdMs, signal);
+    const watchdog = this.#watchdog(route, this.#timeout + holdMs, holdMs, signal);
     const sent = upload(request.body, this.#timeout, (ms) => watchdog.reset(ms));
     try {
       const response = await this.#fetch(route, request, watchdog, sent.options);

@@ -44,6 +44,17 @@ export interface StoredFile extends Omit<Scroll, 'text'>, Attributes {
   hash?: string;
 }
 
+/** A file or a text in an export. */
+export interface ExportedFile extends StoredFile {
+  phext: string;
+}
+
+/** The scrolls as they were at one `revision`. Iterating `files` fetches them. */
+export interface Export {
+  revision: number;
+  files: AsyncGenerator<ExportedFile>;
+}
+
 /** A file or a text whose bytes are still to be read. */
 export interface Download extends Omit<StoredFile, 'data'> {
   size: number;

@@ -1,4 +1,4 @@
-// Arguments that only JavaScript can pass, and empty ones.
+// Arguments that only JavaScript can pass. clients/cases has the empty ones.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -6,21 +6,12 @@ import { Ranch } from 'ranch-client';
 
 const ranch = new Ranch({ phext: `typescript-${crypto.randomUUID()}` });
 
-test('a setting or variable is not empty', () => {
+test('a setting is not null or unknown', () => {
   for (const name of ['url', 'key', 'context', 'phext']) {
-    for (const value of ['', ' ', null]) {
-      assert.throws(() => new Ranch({ [name]: value }), /is (empty|null)/);
-    }
+    assert.throws(() => new Ranch({ [name]: null }), /is null/);
   }
   assert.throws(() => new Ranch({ apiKey: 'x' } as never), /unknown option "apiKey"/);
   assert.throws(() => new Ranch('http://127.0.0.1' as never), /must be an object/);
-  const key = process.env.RANCH_KEY;
-  process.env.RANCH_KEY = '';
-  try {
-    assert.throws(() => new Ranch(), /RANCH_KEY is empty/);
-  } finally {
-    process.env.RANCH_KEY = key;
-  }
 });
 
 test('every method refuses an unknown option', async () => {
@@ -41,19 +32,27 @@ test('every method refuses an unknown option', async () => {
 test('a wrong argument changes nothing', async () => {
   await ranch.write('a', new TextEncoder().encode('häy') as never);
   for (const call of [
-    () => ranch.deleteAll('*', { phext: '' }),
     () => ranch.deleteAll('*', { dryRun: null as never }),
     () => ranch.deleteAll('*', true as never),
-    () => ranch.move('a', 'b', { toPhext: '' }),
     () => ranch.write('a', { a: 1 } as never),
     () => ranch.write('a', [] as never),
+    () => ranch.write('a', undefined as never),
+    () => ranch.write('a', null as never),
+    () => ranch.writeFile('a', undefined as never),
     () => ranch.append('a', 5 as never),
+    () => ranch.append('a', 'oats', { idempotencyKey: null as never }),
+    () => ranch.batch([{ op: 'delete', path: 'a', ifRevision: NaN }]),
+    () => ranch.setTenant('demo', { quotaMb: NaN }),
+    () => ranch.purgeTenant(undefined as never),
     () => ranch.batch([{ op: 'delete', path: 'a', if_rev: 1 } as never]),
-    () => ranch.batch([{ op: 'delete', path: 'a', phext: '' }]),
     () => ranch.addKey('demo', { scope: [{ phext: 'a', in: 'b/' } as never] }),
   ]) {
     await assert.rejects(call, TypeError);
   }
-  await assert.rejects(ranch.read('a', { at: Date.now() - 3600e3 }), { kind: 'future-revision' });
+  await assert.rejects(ranch.batch([{ op: 'write', path: 'a', text: undefined as never }]), /text/);
+  await assert.rejects(ranch.append('a', 'x', { ttlS: Number.NaN }), /ttlS/);
+  // @ts-expect-error: a function without a result
+  const broken = ranch.edit('a', () => {});
+  await assert.rejects(broken, /must return the new text/);
   assert.equal((await ranch.read('a'))?.text, 'häy');
 });

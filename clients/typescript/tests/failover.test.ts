@@ -7,7 +7,7 @@ import { createServer, type IncomingHttpHeaders } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { Ranch } from 'ranch-client';
-import { events, json, type Reply } from './server.js';
+import { json, type Reply } from './server.js';
 
 const DONE: Reply = { body: 'Updated 3 bytes', headers: { ETag: '"7"', 'X-Ranch-Revision': '7' } };
 const SILENT: Reply = {};
@@ -29,17 +29,6 @@ async function router(t: TestContext, answer: Reply, health = SERVING, host = '1
   return { url: `http://${host}:${port}`, port, received };
 }
 
-test('a watch moves on', async (t) => {
-  const change = { revision: 7, op: 'write', coordinate: 'a', modified: '2026-01-02T03:04:05Z' };
-  const [bad, good] = [
-    await router(t, SILENT, NOT_SERVING),
-    await router(t, events(['change', change])),
-  ];
-  const watch = new Ranch({ ...SETTINGS, url: `${bad.url}, ${good.url}` }).watch('', { since: 6 });
-  assert.equal((await watch.next()).value?.path, 'a');
-  await watch.return(undefined);
-});
-
 test('each address of a name is used', async (t) => {
   const found = [{ address: '127.0.0.1' }, { address: '127.0.0.2' }];
   t.mock.method(dns.promises, 'lookup', async () => found);
@@ -48,11 +37,5 @@ test('each address of a name is used', async (t) => {
     const good = await router(t, DONE, SERVING, '127.0.0.2', bad.port);
     await new Ranch({ ...SETTINGS, url: `http://localhost:${bad.port}` }).write('a', 'hay');
     assert.equal(good.received[0]?.host, `localhost:${bad.port}`);
-  }
-});
-
-test('each URL in a list needs its scheme', () => {
-  for (const url of ['https://a.test,b.test', []]) {
-    assert.throws(() => new Ranch({ ...SETTINGS, url }), /begin it with/);
   }
 });

@@ -1,4 +1,4 @@
-// No transfer succeeds with damaged bytes, or with a mixture of two versions.
+// No transfer succeeds with damaged bytes, or with a mixture of two versions. See also clients/cases.
 
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
@@ -51,48 +51,6 @@ test('XXH3-128 equals that of the reference implementation', async () => {
   }
 });
 
-for (const [name, data] of Object.entries({ small: SMALL, large: LARGE })) {
-  test(`a damaged upload is sent again: ${name}`, () =>
-    withRelay(async (relay) => {
-      const ranch = connect(relay.url);
-      await relay.set(`flip=${MARK}`);
-      await ranch.upload('a.bin', data);
-      assert.ok((await relay.set('none')) > 1);
-      await assertStored(ranch, data);
-    }));
-}
-
-test('concurrent uploads of one file all succeed', async () => {
-  const ranch = connect();
-  const revisions = await Promise.all([1, 2, 3, 4].map(() => ranch.upload('a.bin', LARGE)));
-  assert.equal(new Set(revisions).size, 4);
-  await assertStored(ranch, LARGE);
-});
-
-test('damaged writes and reads are repeated', () =>
-  withRelay(async (relay) => {
-    const [ranch, text] = [connect(relay.url), String(SMALL)];
-    for (const write of [
-      () => ranch.write('a.bin', text),
-      () => ranch.writeFile('a.bin', SMALL),
-      () => ranch.batch([{ op: 'write', path: 'a.bin', text }]),
-    ]) {
-      await relay.set(`flip=${MARK}`);
-      await write();
-      assert.ok((await relay.set('none')) > 1);
-      await assertStored(ranch, SMALL);
-    }
-    for (const read of [
-      async () => (await ranch.read('a.bin'))?.text,
-      async () => new TextDecoder().decode((await ranch.readFile('a.bin'))?.data),
-      async () => (await ranch.batch([{ op: 'read', path: 'a.bin' }]))[0]?.text,
-    ]) {
-      await relay.set(`flip-response=${MARK}`);
-      assert.equal(await read(), text);
-      assert.ok((await relay.set('none')) > 1);
-    }
-  }));
-
 test('a damaged download fails, even without a hash and crypto.subtle', (t) =>
   withRelay(async (relay) => {
     const [ranch, long] = [connect(relay.url), Buffer.from('hay\n'.repeat(1 << 20))];
@@ -137,12 +95,6 @@ test('a file that changes during its upload is not stored', async (t) => {
     await assert.rejects(ranch.upload('a.bin', blob), { name: 'NotReadableError' });
   }
   assert.equal(await ranch.readFile('a.bin'), null);
-});
-
-test('equal uploads at the same time all succeed', async () => {
-  const ranch = connect();
-  await Promise.all([1, 2, 3, 4].map(() => ranch.upload('a.bin', LARGE)));
-  await assertStored(ranch, LARGE);
 });
 
 test('a download keeps its version, and fails if its base changes', async () => {

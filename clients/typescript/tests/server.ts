@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { createServer, type IncomingHttpHeaders, type RequestListener } from 'node:http';
-import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 
 export interface Reply {
@@ -21,9 +20,6 @@ export interface Received {
   body: string;
 }
 
-/** Closes the connection without an answer. */
-export const DROPPED: Reply = {};
-
 export function json(content: unknown, status = 200): Reply {
   const type = status < 400 ? 'application/json' : 'application/problem+json';
   return { status, body: JSON.stringify(content), headers: { 'Content-Type': type } };
@@ -41,7 +37,6 @@ export function events(...items: [string, { revision: number }][]): Reply {
 export async function serve(
   replies: Reply[],
   test: (url: string, received: Received[]) => Promise<void>,
-  tls?: { cert: string; key: string },
 ): Promise<Received[]> {
   const received: Received[] = [];
   const left = [...replies];
@@ -57,16 +52,15 @@ export async function serve(
       body: Buffer.concat(pieces).toString(),
     });
     const reply = left.shift() ?? { status: 500, body: 'no reply is left' };
-    if (reply === DROPPED) return void request.socket.destroy();
     response.writeHead(reply.status ?? 200, { Connection: 'close', ...reply.headers });
     if (reply.stays) response.write(reply.body ?? '');
     else response.end(reply.body);
   };
-  const server = tls ? createTlsServer(tls, respond) : createServer(respond);
+  const server = createServer(respond);
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   try {
     const { port } = server.address() as AddressInfo;
-    await test(`${tls ? 'https' : 'http'}://127.0.0.1:${port}`, received);
+    await test(`http://127.0.0.1:${port}`, received);
   } finally {
     server.closeAllConnections();
     server.close();

@@ -1,4 +1,4 @@
-// Uploads and downloads that continue after interruptions, and skip what the other side has.
+// Transfers of Blobs and streams skip what the other side has. See also clients/cases.
 
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
@@ -48,19 +48,6 @@ test('only what the other side lacks is transferred', () =>
     assert.ok((await relay.set('none')) < 1_500_000);
   }));
 
-for (const rule of ['break-after=700000', 'body-limit=400000']) {
-  test(`transfers pass a bad link and a move: ${rule}`, () =>
-    withRelay(async (relay) => {
-      const ranch = connect(relay.url);
-      await relay.set(rule);
-      await ranch.upload('videos/ride.mp4', VIDEO);
-      const download = await ranch.download('videos/ride.mp4');
-      await ranch.move('videos/', 'films/');
-      await assertHas(download, new Blob([VIDEO]));
-      assert.ok((await relay.set('none')) > 0);
-    }));
-}
-
 test('attributes travel with a file', async () => {
   const [ranch, mtime] = [connect(), new Date('2019-05-06T07:08:09.123Z')];
   for (const bytes of [new Uint8Array(), VIDEO]) {
@@ -81,11 +68,15 @@ test('attributes travel with a file', async () => {
   assert.equal(await ranch.download('missing'), null);
 });
 
-test('batches carry attributes, and appends begin lines', async () => {
-  const [ranch, mtime] = [connect(), new Date(-1_000)];
-  await ranch.batch([{ op: 'write', path: 'todo', text: 'hay', mtime }]);
-  assert.deepEqual((await ranch.batch([{ op: 'read', path: 'todo' }]))[0]?.mtime, mtime);
-  await ranch.append('todo', 'oats\n', { newLine: true });
-  await ranch.append('todo', 'bran', { newLine: true });
-  assert.equal((await ranch.read('todo'))?.text, 'hay\noats\nbran');
+test('a large Blob keeps its type, and a stored web page is a result', async () => {
+  const [ranch, page] = [
+    new Ranch({ phext: randomUUID() }),
+    Buffer.alloc(100_000, '<\xff', 'latin1'),
+  ];
+  await ranch.writeFile('a', new Blob([page], { type: 'text/html' }));
+  const file = await ranch.readFile('a');
+  assert.deepEqual([file?.mediaType, file?.data.length], ['text/html', page.length]);
+  await ranch.writeFile('d', new Blob([VIDEO], { type: 'image/webp' }));
+  assert.equal((await ranch.readFile('d'))?.mediaType, 'image/webp');
+  await assert.rejects(new Ranch({ key: 'wrong' }).writeFile('a', page), /HTTP 401/);
 });

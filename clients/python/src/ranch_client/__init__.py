@@ -18,6 +18,7 @@ from ._keys import Key, Rule
 from ._lock import Lock
 from ._paths import canonical, literal
 from ._sync import Ranch
+from ._tenants import NewTenant, Tenant, TenantSettings, TenantStats
 from ._types import (
     Append,
     Change,
@@ -27,6 +28,8 @@ from ._types import (
     Entry,
     Erased,
     Erasure,
+    Export,
+    ExportedFile,
     File,
     Hit,
     Kept,
@@ -60,6 +63,8 @@ __all__ = [
     "Entry",
     "Erased",
     "Erasure",
+    "Export",
+    "ExportedFile",
     "File",
     "GoneError",
     "Hit",
@@ -71,6 +76,7 @@ __all__ = [
     "LockLostError",
     "LockTimeoutError",
     "Meaning",
+    "NewTenant",
     "Op",
     "Operation",
     "OutOfScopeError",
@@ -84,6 +90,9 @@ __all__ = [
     "Rule",
     "Scroll",
     "Snapshot",
+    "Tenant",
+    "TenantSettings",
+    "TenantStats",
     "Touch",
     "UnavailableError",
     "Usage",

@@ -9,15 +9,26 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 import anyio
 import httpx
 
-from . import _compression, _download, _keys, _listings, _process, _ranges, _upload
+from . import (
+    _compression,
+    _download,
+    _export,
+    _keys,
+    _listings,
+    _process,
+    _ranges,
+    _tenants,
+    _upload,
+)
 from ._connection import connection
+from ._errors import RanchError
 from ._events import Follower, with_text
 from ._lock import Lease
 from ._monitor import Attempt
 from ._operations import Operations
-from ._pools import Pools
+from ._pools import Pools, closed
 from ._steps import UNCONNECTED, Pause, Reply, Request, Steps, Work, is_untrusted, verified
-from ._types import WriteFile
+from ._types import Export, WriteFile
 
 if TYPE_CHECKING:
     import builtins
@@ -25,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
     from datetime import datetime
 
-    from typing_extensions import Self
+    from typing_extensions import Self, Unpack
 
     from ._keys import Key, Role, Rule
     from ._link import OnBytes
@@ -34,11 +45,13 @@ if TYPE_CHECKING:
     from ._pages import Paged
     from ._ranges import OnProgress
     from ._routers import Route
+    from ._tenants import NewTenant, Tenant, TenantSettings, TenantStats
     from ._types import (
         Change,
         Child,
         Difference,
         Entry,
+        ExportedFile,
         File,
         Hit,
         Meaning,
@@ -282,13 +295,20 @@ class AsyncRanch:
 
         If this process ends or cannot renew the lock, the lock is free after `ttl_s` seconds.
         Raises `LockTimeoutError` if it is not free within `wait_s` seconds, and `LockLostError` at
-        the end of a block that has lost it.
+        the end of a block that has lost it. A cancelled or interrupted call releases the lock.
         The block must not stall the event loop.
         """
         lease = Lease(self._operations, path, ttl_s, phext)
-        await self._run(lease.acquire(wait_s))
-        async with lease.async_hold(partial(self._run, is_queued=False)) as lock:
-            yield lock
+        run = partial(self._run, is_queued=False)
+        try:
+            await self._run(lease.acquire(wait_s))
+            async with lease.async_hold(run) as lock:
+                yield lock
+        except RanchError:
+            raise
+        except BaseException:
+            await lease.async_abandon(run)
+            raise
 
     async def edit(
         self, path: str, change: Callable[[str], str | Awaitable[str]], *, phext: str | None = None
@@ -357,6 +377,18 @@ class AsyncRanch:
         phext cannot be `*`. As in any list of the past, entries may lack `ttl_s` and `hash`.
         """
         return await self._run(_listings.snapshot(self._operations, pattern, phext, texts=texts))
+
+    async def export(
+        self, pattern: str, *, phext: str | None = None, at: At | None = None
+    ) -> Export[AsyncIterator[ExportedFile]]:
+        """Read the texts and files of a folder or pattern at one revision, whatever changes.
+
+        The phext `*` stands for all. `at` exports an earlier state. The result's `files` are
+        fetched a few MiB at a time, and a larger one whole. They raise `GoneError` if the history
+        has lost that revision meanwhile.
+        """
+        files = await self._run(_export.begin(self._operations, pattern, phext, at))
+        return Export(files.revision, self._each(files))
 
     async def batch(
         self,
@@ -532,14 +564,19 @@ class AsyncRanch:
         pattern: str,
         *,
         phext: str | None = None,
+        erase: bool = False,
         dry_run: bool = False,
         on_progress: OnProgress = None,
         idempotency_key: str | None = None,
     ) -> Report:
-        """Delete all scrolls that `list` shows for a pattern; `*` is the whole phext."""
+        """Delete all scrolls that `list` shows for a pattern; `*` is the whole phext.
+
+        `erase` also erases the pattern's history, so nothing can be restored. `erasure` of the
+        result then names the copies that stay.
+        """
         return await self._run(
             self._operations.delete_all(
-                pattern, phext, on_progress, dry_run=dry_run, key=idempotency_key
+                pattern, phext, on_progress, dry_run=dry_run, key=idempotency_key, erase=erase
             )
         )
 
@@ -649,6 +686,61 @@ class AsyncRanch:
     async def usage(self) -> Usage:
         """Return the storage of the tenant, and how far back its history is complete."""
         return await self._run(self._operations.usage())
+
+    async def add_tenant(
+        self, tenant: str, *, idempotency_key: str | None = None, **settings: Unpack[TenantSettings]
+    ) -> NewTenant:
+        """Create a tenant with a key. This and the other calls for tenants need an admin key."""
+        patience = self._operations.patience
+        return await self._run(_tenants.add(tenant, settings, idempotency_key, patience))
+
+    async def tenant(self, tenant: str) -> Tenant | None:
+        """Return a tenant's status and settings; `None` if there is no such tenant."""
+        return await self._run(_tenants.find(tenant, self._operations.patience))
+
+    async def tenants(self) -> builtins.list[Tenant]:
+        """List all tenants."""
+        return await self._run(_tenants.list_all(self._operations.patience))
+
+    async def tenant_stats(self, tenant: str) -> TenantStats:
+        """Return a tenant's storage and calls."""
+        return await self._run(_tenants.stats(tenant, self._operations.patience))
+
+    async def set_tenant(
+        self,
+        tenant: str,
+        *,
+        force: bool = False,
+        idempotency_key: str | None = None,
+        **settings: Unpack[TenantSettings],
+    ) -> Tenant:
+        """Change only the given settings. `None` removes a limit, or restores the default.
+
+        A quota that has no room for the tenant's earlier versions needs `force`.
+        """
+        key, patience = idempotency_key, self._operations.patience
+        return await self._run(_tenants.change(tenant, {**settings}, key, patience, force=force))
+
+    async def disable_tenant(self, tenant: str, *, idempotency_key: str | None = None) -> Tenant:
+        """Refuse all of a tenant's keys. Its data and keys stay."""
+        key, patience = idempotency_key, self._operations.patience
+        return await self._run(_tenants.change(tenant, {"enabled": False}, key, patience))
+
+    async def enable_tenant(self, tenant: str, *, idempotency_key: str | None = None) -> Tenant:
+        """Let a disabled tenant's keys work again."""
+        key, patience = idempotency_key, self._operations.patience
+        return await self._run(_tenants.change(tenant, {"enabled": True}, key, patience))
+
+    async def purge_tenant(
+        self, tenant: str, *, force: bool = False, idempotency_key: str | None = None
+    ) -> bool:
+        """Delete a tenant and all its data permanently. Return whether there was one.
+
+        The call returns when the id is free again. If the tenant's last archive has failed or is
+        outdated, the purge needs `force`.
+        """
+        patience = self._operations.patience
+        return await self._run(_tenants.purge(tenant, idempotency_key, patience, force=force))
 
     async def add_key(
         self,
@@ -813,6 +905,13 @@ class AsyncRanch:
             max(errors, key=lambda it: (it.has_answered, is_untrusted(errors[it]), bool(it.proxy)))
         ]
 
+    async def _open_held(self, request: Request) -> tuple[Attempt, httpx.Response]:
+        """Send a long poll. As with a watch, it blocks no other call, and `close` ends it."""
+        connect = partial(self._open, request.build, is_queued=False)
+        if opened := await self._pools.get().watches.async_open(connect):
+            return opened
+        raise closed()
+
     async def _send(self, request: Request, *, is_queued: bool) -> Reply:
         if self._pools.get().accepts_gzip and _compression.is_eligible(request):
             sent = await Work(partial(_compression.compressed, request)).async_run()
@@ -824,7 +923,10 @@ class AsyncRanch:
 
     async def _exchange(self, request: Request, *, is_queued: bool) -> Reply:
         try:
-            attempt, response = await self._open(request.build, is_queued=is_queued)
+            if request.hold_s:
+                attempt, response = await self._open_held(request)
+            else:
+                attempt, response = await self._open(request.build, is_queued=is_queued)
         except httpx.RequestError as error:
             return error
         reply: Reply | None = None

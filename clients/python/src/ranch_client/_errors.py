@@ -127,6 +127,10 @@ def refusal(response: httpx.Response) -> RanchError:
         kind = OutOfScopeError
     elif problem.get("type") == f"{_PROBLEM}not-found":
         message = f"no such route: {_CHECK_URL}, without /api/v2 or /mcp, or upgrade the server"
+    elif problem.get("type") == f"{_PROBLEM}delimiter":
+        message += (
+            '. To store a file, call write_file(path, text.encode(), media_type="text/plain")'
+        )
     return kind(f"{message} (HTTP {status})", status=status, problem=problem)
 
 

@@ -8,6 +8,7 @@ from datetime import timezone
 from typing import TYPE_CHECKING, Any, Literal
 from urllib.parse import quote
 
+from . import _tenants
 from ._errors import document
 from ._events import parse_time
 from ._steps import Request, Steps, success, unless
@@ -110,7 +111,7 @@ def revoke(path: str, key_id: str, idempotency_key: str | None, patience: float)
 
 def of_tenant(tenant: str) -> str:
     """Return the path of a tenant's keys."""
-    return f"admin/tenants/{quote(tenant, safe='')}/keys"
+    return f"{_tenants.path(tenant)}/keys"
 
 
 def _key(key: dict[str, Any]) -> Key:

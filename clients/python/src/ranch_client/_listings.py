@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import httpx
 
-from ._errors import GoneError, RanchError, document
-from ._steps import Request, Steps, success
+from ._errors import GoneError, RanchError
 from ._types import Child, Entry, Read, Result, Snapshot
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from ._operations import At, Operations
     from ._pages import Paged, Pages
+    from ._steps import Steps
+
+T = TypeVar("T")
 
 # Scrolls and bytes in one batch of reads. The texts may grow to the server's limit of 16 MiB.
 _READS_MAX = 1000
@@ -38,8 +42,9 @@ class WithTexts:
         """Fetch the next entries."""
         if not self._listed:
             self._listed += yield from self._pages.fetch()
-        group = self._next_group()
-        results = yield from self._read([it.path for it in group if not it.media_type])
+        group = next_group(self._listed, lambda it: 0 if it.media_type else it.size)
+        texts = [it for it in group if not it.media_type]
+        results = yield from read_group(self._operations, texts, self._phext, self._pages.at)
         entries = []
         for listed in group:
             found = results.get(listed.path)
@@ -54,29 +59,6 @@ class WithTexts:
         self._pages.extend(len(group) - len(entries))
         return entries
 
-    def _next_group(self) -> list[Entry]:
-        group: list[Entry] = []
-        size = 0
-        while self._listed and len(group) < _READS_MAX:
-            size += 0 if self._listed[0].media_type else self._listed[0].size
-            if group and size > _READ_BYTES_MAX:
-                break
-            group.append(self._listed.popleft())
-        return group
-
-    def _read(self, paths: list[str]) -> Steps[dict[str, Result]]:
-        """Read in one batch, unless the texts are too large for that."""
-        if not paths:
-            return {}
-        reads = [Read(path, self._phext) for path in paths]
-        try:
-            results = yield from self._operations.batch(reads, atomic=False, at=self._pages.at)
-        except RanchError as error:
-            if error.status != httpx.codes.REQUEST_ENTITY_TOO_LARGE or error.kind == "not-ranch":
-                raise
-            return {}
-        return dict(zip(paths, results, strict=True))
-
     def _read_alone(self, listed: Entry) -> Steps[Entry | None]:
         """Read a scroll that is large or has changed, so that its entry describes its text."""
         response = yield from self._operations.find(listed.path, self._phext, self._pages.at)
@@ -90,19 +72,56 @@ class WithTexts:
         return entry
 
 
+def next_group(listed: deque[Entry], size_of: Callable[[Entry], int]) -> list[Entry]:
+    """Take the entries for one batch of reads."""
+    group: list[Entry] = []
+    size = 0
+    while listed and len(group) < _READS_MAX:
+        size += size_of(listed[0])
+        if group and size > _READ_BYTES_MAX:
+            break
+        group.append(listed.popleft())
+    return group
+
+
+def read_group(
+    operations: Operations,
+    group: list[Entry],
+    phext: str | None,
+    at: At | None,
+    *,
+    files: bool = False,
+) -> Steps[dict[str, Result]]:
+    """Read in one batch, unless the scrolls are too large for that."""
+    if not group or group[0].size > _READ_BYTES_MAX:
+        return {}
+    reads = [Read(it.path, phext) for it in group]
+    try:
+        results = yield from operations.batch(reads, atomic=False, at=at, files=files)
+    except RanchError as error:
+        if error.status != httpx.codes.REQUEST_ENTITY_TOO_LARGE or error.kind == "not-ranch":
+            raise
+        return {}
+    return {read.path: result for read, result in zip(reads, results, strict=True)}
+
+
+def revision_at(operations: Operations, pattern: str, phext: str | None, at: At) -> Steps[int]:
+    """Find the revision of a moment, because an age moves on. Only a plain list names it."""
+    pinned = operations.list(pattern, phext, 1, at=at)
+    yield from pinned.fetch()
+    return int(pinned.at or 0)
+
+
 def snapshot(
     operations: Operations, pattern: str, phext: str | None, *, texts: bool
 ) -> Steps[Snapshot]:
     """List scrolls at the tenant's current revision."""
     operations.check_one_phext(phext)
-    # A poll without a start has no changes.
-    params = operations.watch_params(pattern, phext, None, texts=False, every=False)
-    poll = Request("GET", "watch", {**params, "wait": "0"})
-    revision = document((yield from success(poll, operations.patience)), "revision")["revision"]
+    revision = yield from operations.poll(pattern, phext)
 
     def entries(at: int | None) -> Steps[list[Entry]]:
         pages = operations.list(pattern, phext, None, at=at)
-        return _all(WithTexts(operations, pages, phext) if texts else pages)
+        return all_of(WithTexts(operations, pages, phext) if texts else pages)
 
     try:
         return Snapshot(revision, (yield from entries(revision)))
@@ -119,10 +138,7 @@ def folder(
     # The mark would hide named coordinates, so only a name with a wildcard gets it.
     pattern = name and f"{'./' if '*' in name else ''}{name}/"
     if at is not None:
-        # An age moves on between pages, and only a plain list names its revision.
-        pinned = operations.list(pattern, phext, 1, at=at)
-        yield from pinned.fetch()
-        at = pinned.at
+        at = yield from revision_at(operations, pattern, phext, at)
     pages = operations.groups(pattern, phext, at)
     children: dict[str, Child] = {}
     while not pages.is_complete:
@@ -142,8 +158,9 @@ def folder(
     return list(children.values())
 
 
-def _all(pages: Paged[Entry]) -> Steps[list[Entry]]:
-    entries: list[Entry] = []
+def all_of(pages: Paged[T]) -> Steps[list[T]]:
+    """Fetch all pages."""
+    items: list[T] = []
     while not pages.is_complete:
-        entries += yield from pages.fetch()
-    return entries
+        items += yield from pages.fetch()
+    return items

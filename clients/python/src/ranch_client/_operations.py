@@ -407,10 +407,11 @@ class Operations:
         *,
         dry_run: bool,
         key: str | None,
+        erase: bool = False,
     ) -> Steps[Report]:
         """Delete the scrolls of a pattern."""
         self.check_one_phext(phext)
-        params = self.params(phext, **_ranges.flags(recursive=True, dry_run=dry_run))
+        params = self.params(phext, **_ranges.flags(recursive=True, dry_run=dry_run, erase=erase))
         request = Request("DELETE", f"delete/{encode(pattern)}", params)
         return _ranges.run(request, self.patience, on_progress, key)
 
@@ -497,7 +498,9 @@ class Operations:
         # With all nine components, each numeric coordinate is a group.
         params = self.params(phext, at=_moment(at), group="9")
         request = Request("GET", f"list/{encode(pattern)}" if pattern else "list", params)
-        return self._paged(request, child, limit=None)
+        pages = self._paged(request, child, limit=None)
+        pages.names_revision = False
+        return pages
 
     def search(
         self,
@@ -575,14 +578,17 @@ class Operations:
         request = Request("GET", f"history/{encode(path)}", self.params(phext))
         return self._paged(request, version, sizes=_pages.HISTORY, limit=limit)
 
-    def phexts(self) -> Pages[Phext]:
+    def phexts(self, at: int | None = None) -> Pages[Phext]:
         """List phexts."""
 
         def phext(item: schema.PhextsResult) -> Phext:
             modified = parse_time(item["modified"])
             return Phext(item["p"], item["scrolls"], item["bytes"], item["revision"], modified)
 
-        return self._paged(Request("GET", "phexts"), phext, limit=None)
+        params = {} if at is None else {"at": str(at)}
+        pages = self._paged(Request("GET", "phexts", params), phext, limit=None)
+        pages.names_revision = False
+        return pages
 
     def usage(self) -> Steps[Usage]:
         """Ask for the storage of the tenant."""
@@ -612,6 +618,15 @@ class Operations:
         more = {"in": pattern or None, "from": None if since is None else str(since)}
         flags = {"texts": "true" if texts else None, "every": "true" if every else None}
         return _widen({"p": DEFAULT_PHEXT, **self.params(phext, **more, **flags)})
+
+    def poll(
+        self, pattern: str, phext: str | None, since: int | None = None, wait_s: int = 0
+    ) -> Steps[int]:
+        """Wait for a change since a revision, or for `wait_s`. Return the tenant's revision."""
+        params = self.watch_params(pattern, phext, since, texts=False, every=False)
+        request = Request("GET", "watch", {**params, "wait": str(wait_s)})
+        answer: schema.Watch = document((yield from success(request, self.patience)), "revision")
+        return answer["revision"]
 
     def _paged(
         self,

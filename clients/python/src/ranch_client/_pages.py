@@ -61,6 +61,8 @@ class Pages(Generic[T]):
         self._has_ended = False
         self._empty = 0
         self.on_meaning: Callable[[Meaning], object] | None = None
+        # Groups and phexts do not, so their moment must be a revision.
+        self.names_revision = True
 
     @property
     def is_complete(self) -> bool:
@@ -89,8 +91,7 @@ class Pages(Generic[T]):
             params["after"] = self._after
         response = yield from success(replace(self._request, params=params), self._patience)
         answer = document(response, "results")
-        # Grouped lists do not name their revision.
-        if "at" in params and "group" not in params:
+        if "at" in params and self.names_revision:
             self._pin(response, answer)
         if self.on_meaning and (meaning := answer.get("meaning")):
             error, rejected = meaning.get("error"), meaning.get("rejected", 0)

@@ -26,6 +26,11 @@ _IDLE_MAX = 20
 _IDLE_S = 5.0
 
 
+def closed() -> RuntimeError:
+    """Make the error of a closed client."""
+    return RuntimeError("Cannot send a request, as the client has been closed.")
+
+
 class Pools(Generic[Client]):
     """Two pools for each route: one with a queue for ordinary calls, and an unlimited one.
 
@@ -47,7 +52,7 @@ class Pools(Generic[Client]):
     def check_open(self) -> None:
         """Raise an error if the client is closed."""
         if self.watches.have_ended:
-            raise RuntimeError("Cannot send a request, as the client has been closed.")
+            raise closed()
 
     def pool(self, route: Route, *, is_queued: bool) -> Client:
         """Return one of a route's pools."""

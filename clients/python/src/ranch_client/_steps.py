@@ -89,6 +89,11 @@ class Request:
     # The earliest time at which an earlier request may have carried out this write.
     applied_since: Moment | None = None
 
+    @property
+    def hold_s(self) -> float:
+        """The time for which the server may withhold its response on purpose."""
+        return float(self.params.get("wait", 0))
+
     def once(self, key: str | None = None) -> Request:
         """Have the server carry out the request only once, however often it is sent."""
         headers = {**self.headers, "Idempotency-Key": checked_key(key) or secrets.token_hex(16)}
@@ -102,7 +107,7 @@ class Request:
         """
         timeout = httpx.Timeout(http.timeout)
         factor = 1 + min(len(self.content or b"") / (1 << 20), _BUFFERED_MIB_MAX)
-        timeout.read = timeout.read and timeout.read * factor
+        timeout.read = timeout.read and timeout.read * factor + self.hold_s
         timeout.write = timeout.write and timeout.write * factor
         headers = {**self.headers, _hashes.HEADER: _hashes.of_bytes(self.content or b"")}
         if self.is_write:

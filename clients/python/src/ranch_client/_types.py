@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Generic, Literal, TypeVar
 
 if TYPE_CHECKING:
     from datetime import datetime
+
+Files = TypeVar("Files")
 
 # Why a scroll was changed, unless a client wrote or deleted it.
 Cause = Literal["expiry", "move", "copy", "restore"]
@@ -41,6 +43,21 @@ class File:
     executable: bool = False
     # The XXH3-128 of the contents in hexadecimal, if the server knows it.
     hash: str | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ExportedFile(File):
+    """A file or a text in an export."""
+
+    phext: str = field(kw_only=True)
+
+
+@dataclass(frozen=True)
+class Export(Generic[Files]):
+    """The scrolls as they were at one `revision`. Iterating `files` fetches them."""
+
+    revision: int
+    files: Files
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
+import subprocess
 import threading
+import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -12,6 +15,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 if TYPE_CHECKING:
     import ssl
+    from collections.abc import Callable
+    from pathlib import Path
     from types import TracebackType
 
     from typing_extensions import Self
@@ -19,12 +24,16 @@ if TYPE_CHECKING:
 
 @dataclass
 class Answer:
-    """An answer. With `breaks`, the connection is closed before the promised end."""
+    """An answer. With `breaks`, the connection is closed before the promised end.
+
+    Without a status, nothing is sent. `before` is called when the request has arrived.
+    """
 
     status: int = 200
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=dict)
     breaks: bool = False
+    before: Callable[[], object] = object
 
 
 @dataclass
@@ -38,15 +47,31 @@ class Received:
     body: bytes
 
 
-DROPPED = Answer(breaks=True)
+DROPPED = Answer(0)
 # Waits until the client closes the connection.
-SILENT = Answer()
+SILENT = Answer(0)
 HEALTHY = Answer(200, b'{"status": "serving"}')
 
 
 def json_answer(content: Any, status: int = 200) -> Answer:
     kind = "application/json" if status < 400 else "application/problem+json"
     return Answer(status, json.dumps(content).encode(), {"Content-Type": kind})
+
+
+WRITTEN = Answer(200, b"Updated 3 bytes", {"X-Ranch-Revision": "7"})
+FREE = json_answer({"type": "urn:ranch:error:no-scroll"}, 404)
+NO_PHEXTS = json_answer({"results": [], "next": None})
+
+
+def run_ranch(*arguments: str | Path) -> None:
+    subprocess.run([os.environ["RANCH_BINARY"], *arguments], check=True)  # noqa: S603
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 30
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
 
 
 def claude_message(*content: Any, stop: str) -> Answer:
@@ -92,10 +117,11 @@ class Server:
                 if url.path != "/health/serving":
                     server.received.append(received)
                     answer = server.answers.pop(0)
+                answer.before()
                 if answer is SILENT:
                     with suppress(ConnectionResetError):
                         self.rfile.read()
-                if answer is DROPPED or answer is SILENT:
+                if not answer.status:
                     return
                 self.send_response(answer.status)
                 for name, value in answer.headers.items():

@@ -1,13 +1,9 @@
-// Watches leave connections for other calls, and no error shows a key.
+// What a web page needs: free connections, and the right to send the client's headers.
 
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
-import { inspect } from 'node:util';
 import { Ranch } from 'ranch-client';
-import { json, serve } from './server.js';
-
-const KEY = 'pmb-v1-5a5a5a5a5a';
 
 /** Opens watches, and checks that each gets the changes of a write. */
 async function writeBesideWatches(count: number): Promise<void> {
@@ -24,8 +20,6 @@ async function writeBesideWatches(count: number): Promise<void> {
   await Promise.all(watches.map((watch) => watch.return(undefined)));
 }
 
-test('watches do not block other calls', () => writeBesideWatches(110));
-
 test('a web page holds only some of its six connections', async (t) => {
   Object.assign(globalThis, { location: { origin: 'http://localhost:1' } });
   t.after(() => Reflect.deleteProperty(globalThis, 'location'));
@@ -39,25 +33,32 @@ test('a web page holds only some of its six connections', async (t) => {
   assert.ok(headers().some((it) => it.has('x-ranch-hash')));
 });
 
-test('a key from a file is accepted', async () => {
-  for (const key of [`${KEY}\n`, ` ${KEY}\r\n`, `\ufeff${KEY}`]) {
-    const [request] = await serve([json({ results: [] })], async (url) => {
-      await new Ranch({ url, key }).phexts().next();
-    });
-    assert.equal(request?.headers.authorization, `Bearer ${KEY}`);
-  }
+test('waiters for a lock leave connections for its holder', async (t) => {
+  Object.assign(globalThis, { location: { origin: 'http://localhost:1' } });
+  t.after(() => Reflect.deleteProperty(globalThis, 'location'));
+  const [ranch, send] = [new Ranch({ phext: `typescript-${randomUUID()}` }), fetch];
+  let [polls, most] = [0, 0];
+  t.mock.method(globalThis, 'fetch', (url: URL, init: RequestInit) => {
+    if (!url.searchParams.has('wait')) return send(url, init);
+    most = Math.max(most, ++polls);
+    return send(url, init).finally(() => polls--);
+  });
+  await ranch.write('job', 'somebody', { ttlS: 2 });
+  await Promise.all(Array.from({ length: 6 }, () => ranch.lock('job', Object)));
+  assert.equal(most, 3);
 });
 
-test('no error shows a key', async () => {
-  const url = 'http://127.0.0.1:1';
-  const isSilent = (error: unknown) => !inspect(error, { depth: 9 }).includes(KEY);
-  const invalid = [`${KEY}\nx`, `${KEY}\0`, `“${KEY}”`, '\n'].map((key) => ({ url, key }));
-  for (const settings of [...invalid, { url: KEY }, { url: `http://a:${KEY}@127.0.0.1:1` }]) {
-    assert.throws(() => new Ranch(settings), isSilent);
-  }
-  await serve([{ status: 400, body: `unknown token ${KEY}` }], async (url) => {
-    const ranch = new Ranch({ url, key: KEY });
-    await assert.rejects(ranch.read('a'), /unknown token \*\*\*/);
-    assert.ok(isSilent(ranch));
+test('web pages may send all headers of the client', async () => {
+  const url = `${process.env.RANCH_URL}/api/v2/write/a`;
+  const asked = ['authorization', 'content-type', 'idempotency-key', 'if-match', 'if-none-match'];
+  asked.push('content-encoding', 'x-ranch-attempt', 'x-ranch-hash', 'x-ranch-size');
+  const { headers } = await fetch(url, {
+    method: 'OPTIONS',
+    headers: { Origin: 'https://example.org', 'Access-Control-Request-Method': 'PUT' },
   });
+  const allowed = headers.get('access-control-allow-headers')?.toLowerCase().split(', ') ?? [];
+  assert.deepEqual(
+    asked.filter((name) => !allowed.includes(name)),
+    [],
+  );
 });

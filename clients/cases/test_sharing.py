@@ -1,5 +1,7 @@
 """Merges, and the changes of one key."""
 
+from __future__ import annotations
+
 import pytest
 
 from ranch_client import ChangedError, Ranch, RanchError

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 import os
-import subprocess
+import re
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -16,16 +16,19 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
 
-import httpx
 import pytest
+from relays import Relay, start_relay
 
-from ranch_client import Append, AsyncRanch, Ranch, RanchError, Read, UnavailableError
+from ranch_client import Append, Ranch, RanchError, Read, UnavailableError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from libraries import Connect, Library
+
+# The asynchronous client shares all its retries with the blocking one.
+SLOW = pytest.mark.parametrize("library", ["python", "typescript"], indirect=True)
 # Methods that are not in the table, with the reason.
 LEFT_OUT = {"close": "it sends no request"}
 # Rules under which each method must succeed. The relay ends an outage after a moment.
@@ -45,7 +48,7 @@ FAILING = {
     "unreachable": "cannot connect",
     "bad-gateway": "HTTP 502",
     "too-many-requests": "HTTP 429",
-    "redirect": "redirects to 'https://",
+    "redirect": "redirects to ['\"]https://",
     "login-page": "login page",
     "not-found": "not from Ranch",
     "body-limit=2": "accept larger bodies",
@@ -53,29 +56,6 @@ FAILING = {
 OUTAGE_S = 0.5
 # Large enough for an upload in parts.
 LARGE = b"\xff" * 500_000
-
-
-class Relay:
-    """A relay to the ranch."""
-
-    def __init__(self, process: subprocess.Popen[str]) -> None:
-        assert process.stdin
-        assert process.stdout
-        self._rules, self._lines = process.stdin, process.stdout
-        self.url = self._lines.readline().strip()
-
-    def set(self, rule: str) -> int:
-        """Replace the rule, and return how often the last one was applied."""
-        print(rule, file=self._rules, flush=True)
-        return int(self._lines.readline())
-
-
-@contextmanager
-def start_relay() -> Iterator[Relay]:
-    command = [os.environ["RANCH_CHAOS"], "relay", urlsplit(os.environ["RANCH_URL"]).netloc]
-    pipe = subprocess.PIPE
-    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:  # noqa: S603
-        yield Relay(process)
 
 
 @dataclass
@@ -91,8 +71,13 @@ class Case:
 
 def add_key(case: Case) -> object:
     key = case.admin.add_key("demo", label=case.name)
-    with connect(key=key.secret, phext=case.name) as ranch:
-        return key.label == case.name, bool(ranch.read("a"))
+    with Ranch(key=key.secret, phext=case.name) as ranch:
+        return key.label == case.name, str(ranch.read("a"))
+
+
+def download(case: Case) -> object:
+    entry = case.ranch.download("a", copy := io.BytesIO())
+    return entry and entry.size, copy.getvalue()
 
 
 def lock(case: Case) -> object:
@@ -111,7 +96,7 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "write": lambda it: it.ranch.write("new", "hay", if_revision=0) > it.first,
     "write_file": lambda it: it.ranch.write_file("new", b"\xff\0\1") > it.first,
     "upload": lambda it: it.ranch.upload("new", LARGE) > it.first,
-    "download": lambda it: (entry := it.ranch.download("a", io.BytesIO())) and entry.size,
+    "download": download,
     "append": lambda it: it.ranch.append("a", "hay") > it.first,
     "touch": lambda it: [it.ranch.touch(path, 600) for path in ("a", "none")],
     "lock": lock,
@@ -121,6 +106,7 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "list": lambda it: [entry.path for entry in it.ranch.list()],
     "list_folder": lambda it: it.ranch.list_folder(),
     "snapshot": lambda it: [entry.text for entry in it.ranch.snapshot(texts=True).entries],
+    "export": lambda it: [file.data for file in it.ranch.export("*").files],
     "batch": lambda it: [one.text for one in it.ranch.batch([Append("a", "hay"), Read("a")])],
     "search": lambda it: [hit.path for hit in it.ranch.search("two")],
     "watch": watch,
@@ -138,6 +124,14 @@ ROWS: dict[str, Callable[[Case], Any]] = {
     "erase_versions": lambda it: it.ranch.erase_versions("a").scrolls,
     "diff": lambda it: [one.path for one in it.ranch.diff("", it.first)],
     "phexts": lambda it: it.name in [phext.name for phext in it.ranch.phexts()],
+    "add_tenant": lambda it: it.admin.add_tenant(f"{it.name}-2", weight=2).id == f"{it.name}-2",
+    "tenant": lambda it: [bool(it.admin.tenant(name)) for name in (it.name, "none")],
+    "tenants": lambda it: it.name in [tenant.id for tenant in it.admin.tenants()],
+    "tenant_stats": lambda it: it.admin.tenant_stats(it.name).scrolls,
+    "set_tenant": lambda it: it.admin.set_tenant(it.name, quota_mb=5).quota_mb,
+    "disable_tenant": lambda it: it.admin.disable_tenant(it.name).status,
+    "enable_tenant": lambda it: it.admin.enable_tenant(it.name).status,
+    "purge_tenant": lambda it: [it.admin.purge_tenant(name) for name in (it.name, "none")],
     "add_key": add_key,
     "keys": lambda it: it.key_id in [key.id for key in it.admin.keys("demo")],
     "revoke_key": lambda it: [it.admin.revoke_key("demo", key) for key in (it.key_id, "k-0")],
@@ -147,28 +141,21 @@ ROWS: dict[str, Callable[[Case], Any]] = {
 }
 
 
-def connect(url: str | None = None, key: str | None = None, **settings: Any) -> Ranch:
-    # Loading the system's CAs would take most of the time, and these URLs need none.
-    return Ranch(url, key, verify=False, **settings)
-
-
-def add_tenant(name: str) -> str:
-    """Return the key of a new tenant."""
-    url, admin_key = os.environ["RANCH_URL"], os.environ["RANCH_ADMIN_KEY"]
-    with httpx.Client(headers={"Authorization": admin_key}, verify=False, timeout=60) as admin:  # noqa: S501
-        added = admin.post(f"{url}/api/v2/admin/tenants/add", json={"tenant_id": name})
-    return str(added.json()["api_key"])
-
-
 @contextmanager
-def prepare(row: str, url: str | None, **settings: Any) -> Iterator[tuple[Case, Callable[[], Any]]]:
+def prepare(
+    connect: Connect, row: str, url: str | None, **settings: Any
+) -> Iterator[tuple[Case, Callable[[], Any]]]:
     """Prepare a row. Also return a function that reads all that the row may change."""
     name, admin_key = f"network-{uuid.uuid4()}", os.environ["RANCH_ADMIN_KEY"]
-    # A tenant may create only 100 child keys an hour.
-    tenant, own_key = (name, add_tenant(name)) if "child" in row else ("demo", None)
+    with Ranch(key=admin_key) as direct_admin:
+        # A tenant may create only 100 child keys an hour.
+        has_tenant = "child" in row or "tenant" in row
+        tenant, own_key = (
+            (name, direct_admin.add_tenant(name).secret) if has_tenant else ("demo", None)
+        )
     with (
-        connect(key=own_key, phext=name) as direct,
-        connect(key=admin_key) as direct_admin,
+        Ranch(key=own_key, phext=name) as direct,
+        Ranch(key=admin_key) as direct_admin,
         connect(url, own_key, phext=name, **settings) as ranch,
         connect(url, admin_key, **settings) as admin,
     ):
@@ -181,9 +168,18 @@ def prepare(row: str, url: str | None, **settings: Any) -> Iterator[tuple[Case, 
             return [key.id for key in found if key.label == name]
 
         def state() -> object:
+            if "tenant" in row:
+                tenants = map(direct_admin.tenant, (name, f"{name}-2"))
+                return [it and (it.status, it.keys, it.quota_mb, it.weight) for it in tenants]
             scrolls = [(it.path, it.size, bool(it.ttl_s)) for it in direct.list()]
-            return scrolls, [len(list(direct.history(it[0]))) for it in scrolls], len(keys())
+            return (
+                scrolls,
+                [[one.op for one in direct.history(it[0])] for it in scrolls],
+                len(keys()),
+            )
 
+        if row == "enable_tenant":
+            direct_admin.disable_tenant(name)
         key_id = ""
         if has_keys:
             add = direct.add_child_key if own_key else partial(direct_admin.add_key, tenant)
@@ -198,7 +194,7 @@ def expected() -> dict[str, Any]:
     """Return the result and the state of each row without a fault."""
     results = {}
     for row, call in ROWS.items():
-        with prepare(row, None) as (case, state):
+        with prepare(Ranch, row, None) as (case, state):
             results[row] = call(case), state()
     return results
 
@@ -214,18 +210,22 @@ def check_rows(check: Callable[[str, Relay], None]) -> None:
     assert not errors, "\n".join(errors)
 
 
-def test_every_method_is_in_the_table() -> None:
-    assert {name for name in vars(Ranch) if not name.startswith("_")} == {*ROWS, *LEFT_OUT}
+def test_every_method_is_in_the_table(library: Library) -> None:
+    assert library.methods() == {*ROWS, *LEFT_OUT}
 
 
+@SLOW
 @pytest.mark.parametrize("rule", PASSING)
-def test_the_job_is_done_once(rule: str, expected: dict[str, Any]) -> None:
+def test_the_job_is_done_once(library: Library, rule: str, expected: dict[str, Any]) -> None:
     def check(row: str, relay: Relay) -> None:
         is_stalled = rule.startswith("stall")
         # A watch always allows 35 s of silence.
         if is_stalled and row == "watch":
             return
-        with prepare(row, relay.url, timeout=1 if is_stalled else 60) as (case, state):
+        with prepare(library.connect, row, relay.url, timeout=1 if is_stalled else 60) as (
+            case,
+            state,
+        ):
             relay.set(rule)
             healing = threading.Timer(OUTAGE_S, relay.set, ["none"])
             if rule.startswith(("unreachable", "crash")):
@@ -238,10 +238,13 @@ def test_the_job_is_done_once(rule: str, expected: dict[str, Any]) -> None:
     check_rows(check)
 
 
+@SLOW
 @pytest.mark.parametrize(("rule", "cause"), FAILING.items())
-def test_the_error_names_the_cause(rule: str, cause: str, expected: dict[str, Any]) -> None:
+def test_the_error_names_the_cause(
+    library: Library, rule: str, cause: str, expected: dict[str, Any]
+) -> None:
     def check(row: str, relay: Relay) -> None:
-        with prepare(row, relay.url, patience=0) as (case, state):
+        with prepare(library.connect, row, relay.url, patience=0) as (case, state):
             before = state()
             relay.set(rule)
             try:
@@ -252,7 +255,7 @@ def test_the_error_names_the_cause(rule: str, cause: str, expected: dict[str, An
             if message is None:
                 assert (rule, hits) == ("body-limit=2", 0), "only a request without a body passes"
             else:
-                assert cause in message, message
+                assert re.search(cause, message), message
                 assert state() == before
                 result = ROWS[row](case)
             assert (result, state()) == expected[row]
@@ -260,7 +263,7 @@ def test_the_error_names_the_cause(rule: str, cause: str, expected: dict[str, An
     check_rows(check)
 
 
-def test_a_failed_write_says_what_was_changed(phext: str) -> None:
+def test_a_failed_write_says_what_was_changed(connect: Connect, phext: str) -> None:
     with start_relay() as relay, connect(relay.url, phext=phext, patience=0) as ranch:
         for rule, effect in (
             ("unreachable", "nothing was changed"),
@@ -275,7 +278,7 @@ def test_a_failed_write_says_what_was_changed(phext: str) -> None:
 
 
 @pytest.mark.parametrize("suffix", ["/api/v2", "/mcp"])
-def test_a_wrong_url_is_no_missing_scroll(suffix: str) -> None:
+def test_a_wrong_url_is_no_missing_scroll(connect: Connect, suffix: str) -> None:
     with connect(os.environ["RANCH_URL"] + suffix) as ranch:
         for call in (lambda: ranch.read("a"), lambda: next(ranch.watch())):
             with pytest.raises(RanchError, match="without /api/v2 or /mcp"):
@@ -289,25 +292,19 @@ def test_a_stored_web_page_is_a_result(ranch: Ranch) -> None:
     assert file.data == b"<html></html>"
 
 
-@pytest.mark.anyio
-async def test_slow_transfers_outlast_the_timeout(phext: str) -> None:
+def test_slow_transfers_outlast_the_timeout(other: Ranch, connect: Connect, phext: str) -> None:
     """Each transfer takes 7 s. The buffers extend the silence that an upload may have to 5 s."""
-    data, settings = os.urandom(21 << 20), {"phext": phext, "timeout": 1, "patience": 10}
-    with connect(phext=phext) as direct:
-        direct.write_file("stored", data)
+    data = os.urandom(21 << 20)
+    other.write_file("stored", data)
 
-    def blocking(call: Callable[[Ranch], Any]) -> Any:
-        with start_relay() as relay, connect(relay.url, **settings) as ranch:  # type: ignore[arg-type]
+    def slowly(call: Callable[[Ranch], Any]) -> Any:
+        with start_relay() as relay:
             relay.set(f"rate={3 << 20}")
-            return call(ranch)
+            return call(connect(relay.url, phext=phext, timeout=1, patience=10))
 
-    with ThreadPoolExecutor() as pool, start_relay() as relay:
-        written = pool.submit(blocking, lambda ranch: ranch.write_file("a", data))
-        read = pool.submit(blocking, lambda ranch: ranch.read_file("stored"))
-        relay.set(f"rate={3 << 20}")
-        async with AsyncRanch(relay.url, phext=phext, timeout=1, patience=10) as ranch:
-            assert await ranch.write_file("b", data)
+    with ThreadPoolExecutor() as pool:
+        written = pool.submit(slowly, lambda ranch: ranch.write_file("a", data))
+        read = pool.submit(slowly, lambda ranch: ranch.read_file("stored"))
     assert written.result()
     assert read.result().data == data
-    with connect(phext=phext) as direct:
-        assert direct.delete_all("*").size == 3 * len(data)
+    assert other.delete_all("*").size == 2 * len(data)

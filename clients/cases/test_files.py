@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from libraries import HOUR
 
 from ranch_client import ChangedError, Ranch, RanchError, Read, Write, WriteFile
 
 PICTURE = b"\x89PNG\r\n\x1a\n" + bytes(range(256)) * 5000
-HOUR = 3600
 
 
 def test_files_come_back_byte_for_byte(ranch: Ranch) -> None:
@@ -26,7 +26,7 @@ def test_files_come_back_byte_for_byte(ranch: Ranch) -> None:
     assert ranch.read_file("missing") is None
     with pytest.raises(ChangedError):
         ranch.write_file("empty.md", PICTURE, if_revision=0)
-    with pytest.raises(TypeError, match="must be bytes"):
+    with pytest.raises(TypeError, match=r"must be (bytes|a Uint8Array)"):
         ranch.write_file("horse.png", None)  # type: ignore[arg-type]
     assert [ranch.delete("empty.md"), ranch.delete("empty.md")] == [True, False]
 
@@ -64,4 +64,20 @@ def test_batches_carry_files_and_keep_expiries(ranch: Ranch) -> None:
     assert (file.data, file.media_type, file.text) == (b"", "image/png", None)
     assert (text.data, text.media_type, text.text) == (None, None, "oats")
     assert file.ttl_s
+    ranch.batch([WriteFile("b.png", PICTURE)])
+    assert ranch.batch([Read("b.png")], files=True)[0].data == PICTURE
     assert text.ttl_s
+
+
+def test_the_advice_for_a_delimiter_byte_works(ranch: Ranch) -> None:
+    output = "a tool's\x1coutput"
+    for write in (ranch.write, ranch.append):
+        with pytest.raises(
+            RanchError, match=r"as a file.*call write_?[fF]ile\(.*text/plain"
+        ) as caught:
+            write("logs/tool", output)
+        assert caught.value.kind == "delimiter"
+    ranch.write_file("logs/tool", output.encode(), media_type="text/plain")
+    file = ranch.read_file("logs/tool")
+    assert file
+    assert (file.data.decode(), file.media_type) == (output, "text/plain")
