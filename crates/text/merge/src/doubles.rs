@@ -1,7 +1,9 @@
-//! Recognizes text that both sides have added in similar forms, so that a merge would have it
-//! twice. Entries that merely follow one pattern, such as "Buy hay" and "Buy oats", are different.
+//! Recognizes text that both sides have added at one place in similar forms, so that a merge would
+//! have it twice. Entries that merely follow one pattern, such as "Buy hay" and "Buy oats", are
+//! different, and so are entries that only have the same first line.
 
 use std::collections::HashSet;
+use std::ops::Range;
 
 use super::alignment::{is_similar, words};
 use super::outline::{Kind, Line};
@@ -25,52 +27,68 @@ struct Added<'a> {
     /// Its words in lower case, separated by spaces.
     wording: String,
     line: Line,
+    /// Whether it is a heading or item with children.
+    begins_entry: bool,
 }
 
 /// `lines` is the outline of the merged text. A line that `is_recurring` is meant to occur often.
-pub fn exist(pieces: &[Piece<'_>], lines: &[Line], is_recurring: impl Fn(&str) -> bool) -> bool {
-    let [ours, theirs] = [LOCAL, REMOTE].map(|side| {
-        let mut added = added_by(side, pieces, lines);
-        added.retain(|it| !is_recurring(it.text));
-        added
-    });
-    have_twin_siblings(&ours, &theirs)
-        || share_lines(&ours, &theirs)
-        || share_phrases(&ours, &theirs)
-}
-
-fn added_by<'a>(side: usize, pieces: &[Piece<'a>], lines: &[Line]) -> Vec<Added<'a>> {
-    let merged = pieces.iter().filter_map(|piece| Some((piece, piece.text?))).zip(lines);
-    let added = merged.filter_map(|((piece, text), &line)| {
+pub fn exist(
+    pieces: &[Piece<'_>],
+    lines: &[Line],
+    overlaps: &[Range<usize>],
+    is_recurring: impl Fn(&str) -> bool,
+) -> bool {
+    let mut indexes = 0..;
+    let merged: Vec<_> = pieces.iter().map(|it| Some((it.text?, indexes.next()?))).collect();
+    let parents: HashSet<_> = lines.iter().filter_map(|line| line.parent).collect();
+    let added_by = |side: usize, number: usize| {
+        let (piece, (text, index)) = (&pieces[number], merged[number]?);
         let is_added = piece.origins[BASE].is_none() && piece.has_one_author();
-        (is_added && piece.authors[side] && line.kind != Kind::Fence).then(|| Added {
-            text,
-            wording: words(text).collect::<Vec<_>>().join(" ").to_lowercase(),
-            line,
-        })
-    });
-    added.filter(|it| !it.wording.is_empty()).collect()
+        let line = lines[index];
+        let begins_entry =
+            matches!(line.kind, Kind::Heading | Kind::Item { .. }) && parents.contains(&index);
+        if !is_added || !piece.authors[side] || line.kind == Kind::Fence || is_recurring(text) {
+            return None;
+        }
+        let wording = words(text).collect::<Vec<_>>().join(" ").to_lowercase();
+        (!wording.is_empty()).then_some(Added { text, wording, line, begins_entry })
+    };
+    overlaps.iter().any(|overlap| {
+        let [ours, theirs]: [Vec<_>; 2] = [LOCAL, REMOTE]
+            .map(|side| overlap.clone().filter_map(|it| added_by(side, it)).collect());
+        have_twin_siblings(&ours, &theirs)
+            || share_lines(&ours, &theirs)
+            || share_phrases(&ours, &theirs)
+    })
 }
 
 /// Whether a parent would get the same heading, item or sentence twice, perhaps once corrected.
 fn have_twin_siblings(ours: &[Added<'_>], theirs: &[Added<'_>]) -> bool {
-    let [ours, theirs] = [placed_prose(ours), placed_prose(theirs)];
-    let known: HashSet<_> = ours.iter().collect();
-    theirs.iter().any(|it| known.contains(it))
-        || ours.iter().take(PAIRED_MAX).any(|(parent, one)| {
-            let mut others = theirs.iter().take(PAIRED_MAX);
-            others.any(|other| other.0 == *parent && is_correction(one, other.1))
-        })
+    let [ours, theirs] = [prose(ours), prose(theirs)];
+    let known: HashSet<_> =
+        ours.iter().map(|it| (it.line.parent, &it.wording, it.begins_entry)).collect();
+    // Two entries with the same first line differ in their children.
+    let is_repeated = |it: &&Added<'_>| {
+        known.contains(&(it.line.parent, &it.wording, false))
+            || (!it.begins_entry && known.contains(&(it.line.parent, &it.wording, true)))
+    };
+    let corrects = |one: &Added<'_>, other: &Added<'_>| {
+        one.line.parent == other.line.parent
+            && one.wording != other.wording
+            && is_correction(&one.wording, &other.wording)
+    };
+    let paired = || theirs.iter().take(PAIRED_MAX);
+    theirs.iter().any(is_repeated)
+        || ours.iter().take(PAIRED_MAX).any(|one| paired().any(|other| corrects(one, other)))
 }
 
-/// The parents and wordings of lines, except for code and bare marks such as `> [!note]`.
-fn placed_prose<'a>(side: &'a [Added<'_>]) -> Vec<(Option<usize>, &'a str)> {
+/// The lines except for code and bare marks such as `> [!note]`.
+fn prose<'a>(side: &'a [Added<'a>]) -> Vec<&'a Added<'a>> {
     let is_prose = |it: &&Added<'_>| match it.line.kind {
         Kind::Quote | Kind::Row => words(it.text).count() >= PHRASE_WORDS,
         kind => kind != Kind::Verbatim,
     };
-    let prose = side.iter().filter(is_prose);
-    prose.map(|it| (it.line.parent, it.wording.as_str())).collect()
+    side.iter().filter(is_prose).collect()
 }
 
 /// Whether two wordings differ only by further words, a typo, or a small part without numbers.

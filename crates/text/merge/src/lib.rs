@@ -1,7 +1,7 @@
 //! The three-way merge of texts that the sync and the router share: pure functions.
 //!
 //! A merge is right, or it is a conflict. All formats share one merge of sequences. JSON and YAML
-//! are merged by their members, and notes by lines that must stay under their parents.
+//! are merged by their members, and notes by lines, of which new ones keep their parents.
 //!
 //! An array of three versions has the order base, local, remote.
 //!
@@ -17,8 +17,10 @@ mod json;
 mod members;
 mod note;
 mod outline;
+mod places;
 mod sequence;
 mod stretches;
+mod timestamps;
 mod yaml;
 
 use std::path::Path;

@@ -26,6 +26,10 @@ pub enum Shape {
         indent: usize,
     },
     InlineList,
+    /// A text after `|` or `>`, whose members are its lines.
+    BlockText {
+        indent: usize,
+    },
 }
 
 /// A value with members. Its text is `open`, the members with their separators, and `close`.
@@ -186,10 +190,11 @@ fn match_by_position<'a>(members: [&'a [Member<'a>]; 3], shape: Shape) -> Option
     let values = members.map(|members| members.iter().map(|it| it.value).collect::<Vec<_>>());
     // The position of a number usually has a meaning, as in a point or a colour.
     let has_numbers = values.iter().flatten().any(|value| value.trim().parse::<f64>().is_ok());
-    let join = |_, _, shared| (!has_numbers).then_some(Join { shared, is_local_first: false });
+    let can_join = !has_numbers && !matches!(shape, Shape::BlockText { .. });
+    let join = |_, _, shared| can_join.then_some(Join { shared, is_local_first: false });
     let mut pieces = sequence::merge(values.each_ref().map(Vec::as_slice), |_, _| Some(0), join)?;
     // Lists of properties are sets, so a tag that both sides have added at one place is kept once.
-    if shape != Shape::Array && !has_numbers {
+    if matches!(shape, Shape::BlockList { .. } | Shape::InlineList) && !has_numbers {
         let mut authors = HashMap::new();
         pieces.retain(|piece| {
             if piece.origins[BASE].is_some() {

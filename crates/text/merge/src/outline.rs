@@ -18,7 +18,7 @@ pub enum Kind {
     Rule,
     /// The children of an item are indented by the width of its marker.
     Item {
-        marker_width: usize,
+        marker_width: u32,
     },
     Quote,
     /// A row of a table.
@@ -38,7 +38,19 @@ pub struct Line {
     pub parent: Option<usize>,
 }
 
-pub fn outline(texts: &[&str]) -> Vec<Line> {
+/// The lines of a note without its properties.
+pub struct Body<'a> {
+    pub texts: Vec<&'a str>,
+    pub lines: Vec<Line>,
+}
+
+impl<'a> Body<'a> {
+    pub fn new(texts: Vec<&'a str>) -> Self {
+        Self { lines: outline(&texts), texts }
+    }
+}
+
+fn outline(texts: &[&str]) -> Vec<Line> {
     let mut lines: Vec<Line> = Vec::with_capacity(texts.len());
     // The last line that can be a parent, and the mark that ends the block which it has begun.
     let (mut last, mut fence) = (None, None);
@@ -88,7 +100,7 @@ fn classify(text: &str, previous: Option<&Line>, next: Option<&str>) -> (Kind, u
         Some('|') => Kind::Row,
         _ if content.len() > 1 && content.chars().all(|it| "-=*_ ".contains(it)) => Kind::Rule,
         _ => match (after_marker(content), next.and_then(underlined_level)) {
-            (Some(rest), _) => Kind::Item { marker_width: content.len() - rest.len() },
+            (Some(rest), _) => Kind::Item { marker_width: (content.len() - rest.len()) as u32 },
             (None, Some(level)) if indent == 0 => return (Kind::Heading, level),
             (None, _) => Kind::Text,
         },

@@ -24,6 +24,11 @@ impl<'a> Piece<'a> {
         Some(Self { origins, authors, text: pick(texts)? })
     }
 
+    /// Whether a side has added, edited or removed it.
+    pub fn is_changed_by(&self, side: usize) -> bool {
+        self.authors[side] || (self.origins[BASE].is_some() && self.origins[side].is_none())
+    }
+
     pub fn has_one_author(&self) -> bool {
         self.authors[LOCAL] != self.authors[REMOTE]
     }

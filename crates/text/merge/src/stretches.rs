@@ -3,7 +3,8 @@
 //! The [anchors](super::anchors) that both sides have kept divide the base into stretches. If only
 //! one side has changed a stretch, every alignment gives the same result. If both have, Git and
 //! `similar::TextMerge` report a conflict. But changes of adjacent lines are the usual case in a
-//! list of tasks, so they are combined here if each has only one reading.
+//! list of tasks, so they are combined here if each has only one reading. As in Git, a blank
+//! line separates changes too, unless equal lines near it could be mistaken for each other.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -14,6 +15,8 @@ use super::{BASE, LOCAL, REMOTE, anchors};
 
 /// Pieces with the same id can be mistaken for each other. Layout has no id.
 type Id = Option<u32>;
+/// A range of pieces in each version.
+type Stretch = [Range<usize>; 3];
 
 struct Side<'a> {
     ids: &'a [Id],
@@ -28,6 +31,8 @@ struct Versions<'a> {
     /// Whether over a quarter of a version's pieces repeat. The values then come from a small set,
     /// so an edited piece can equal its neighbour by chance.
     is_repetitive: bool,
+    /// Whether most pieces of the base occur once.
+    is_varied: bool,
     sides: [Side<'a>; 2],
 }
 
@@ -50,21 +55,34 @@ pub fn align(
         let single = anchors::repeats(known()).into_values().filter(|it| !it).count();
         4 * single < 3 * known().count()
     });
-    let versions = Versions { base: &ids[BASE], repeats, is_repetitive, sides };
+    let is_varied =
+        2 * repeats.values().filter(|it| !**it).count() > ids[BASE].iter().flatten().count();
+    let versions = Versions { base: &ids[BASE], repeats, is_repetitive, is_varied, sides };
     let [ours, theirs] = &versions.sides;
     let shared =
         ours.anchors.iter().filter_map(|&(old, here)| Some([old, here, theirs.anchor(old)?]));
-    let mut start = [0; 3];
-    for end in shared.chain([texts.map(<[_]>::len)]) {
-        let stretch = [BASE, LOCAL, REMOTE].map(|it| start[it]..end[it]);
-        let [base, local, remote] = [BASE, LOCAL, REMOTE].map(|it| &texts[it][stretch[it].clone()]);
-        let is_same = local == remote && ours.kept(&stretch[BASE]).eq(theirs.kept(&stretch[BASE]));
-        if local != base && remote != base && !is_same && !versions.has_one_reading(stretch) {
+    for stretch in divided(&texts.map(|it| 0..it.len()), shared) {
+        if !versions.has_one_author(texts, &stretch)
+            && !versions.has_one_reading(stretch.clone())
+            && !versions.is_divided_by_layout(texts, &stretch)
+        {
             return None;
         }
-        start = end.map(|index| index + 1);
     }
     Some(versions.sides.map(|side| side.alignment))
+}
+
+/// The parts of a stretch between some pieces, given by their indexes in each version.
+fn divided(
+    stretch: &Stretch,
+    dividers: impl Iterator<Item = [usize; 3]>,
+) -> impl Iterator<Item = Stretch> {
+    let mut start = stretch.each_ref().map(|range| range.start);
+    dividers.chain([stretch.each_ref().map(|range| range.end)]).map(move |end| {
+        let part = [BASE, LOCAL, REMOTE].map(|it| start[it]..end[it]);
+        start = end.map(|index| index + 1);
+        part
+    })
 }
 
 fn identify(texts: [&[&str]; 3], context: impl Fn(usize, usize) -> Option<usize>) -> [Vec<Id>; 3] {
@@ -79,8 +97,33 @@ fn identify(texts: [&[&str]; 3], context: impl Fn(usize, usize) -> Option<usize>
 }
 
 impl Versions<'_> {
+    /// Whether at most one side has changed a stretch, or both in the same way.
+    fn has_one_author(&self, texts: [&[&str]; 3], stretch: &Stretch) -> bool {
+        let [ours, theirs] = &self.sides;
+        let [base, local, remote] = [BASE, LOCAL, REMOTE].map(|it| &texts[it][stretch[it].clone()]);
+        let is_same = local == remote && ours.kept(&stretch[BASE]).eq(theirs.kept(&stretch[BASE]));
+        local == base || remote == base || is_same
+    }
+
+    /// Whether a stretch has distinct pieces, and layout that both sides have kept separates their
+    /// changes.
+    fn is_divided_by_layout(&self, texts: [&[&str]; 3], stretch: &Stretch) -> bool {
+        let [ours, theirs] = &self.sides;
+        let is_distinct = |(ids, range): (&[Id], &Range<usize>)| {
+            anchors::repeats(ids[range.clone()].iter().flatten()).into_values().all(|it| !it)
+        };
+        let kept = |side: &Side<'_>, old: usize| {
+            Some(side.alignment.fates[old]).filter(|fate| fate.is_kept())?.index()
+        };
+        let layout = stretch[BASE].clone().filter(|old| self.base[*old].is_none());
+        let dividers = layout.filter_map(|old| Some([old, kept(ours, old)?, kept(theirs, old)?]));
+        self.is_varied
+            && [self.base, ours.ids, theirs.ids].into_iter().zip(stretch).all(is_distinct)
+            && divided(stretch, dividers).all(|part| self.has_one_author(texts, &part))
+    }
+
     /// Whether it is certain what each side has done in a stretch that both have changed.
-    fn has_one_reading(&self, [base, local, remote]: [Range<usize>; 3]) -> bool {
+    fn has_one_reading(&self, [base, local, remote]: Stretch) -> bool {
         let [ours, theirs] = &self.sides;
         let [here, there] =
             [(ours, local), (theirs, remote)].map(|(side, range)| side.new_ids(range));

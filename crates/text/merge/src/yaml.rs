@@ -1,12 +1,12 @@
-//! Splits the YAML of properties into [members](super::members): mappings and lists that are
-//! indented, and simple lists in brackets. Any other value is merged only as a whole.
+//! Splits the YAML of properties into [members](super::members): mappings, lists and texts that
+//! are indented, and simple lists in brackets. Any other value is merged only as a whole.
 //!
 //! A value begins after the `:` or `-` of its member, and ends with a line break.
 
 use ranch_front_matter::{Block, Entry};
 
 use super::members::{self, Container, Member, Shape};
-use super::{before, pick};
+use super::{before, lines, pick};
 
 pub fn merge(versions: [&str; 3]) -> Option<String> {
     if let Some(text) = pick(versions) {
@@ -32,8 +32,19 @@ fn parse(value: &str) -> Option<Container<'_>> {
     match first_line.trim_start().chars().next() {
         None | Some('#') => parse_block(value, rest.strip_prefix("---\n").unwrap_or(rest)),
         Some('[') if rest.is_empty() => parse_inline_list(value),
+        Some('|' | '>') => parse_block_text(value, rest),
         Some(_) => None,
     }
+}
+
+/// Splits a value that ends with the lines `text`.
+fn parse_block_text<'a>(value: &'a str, text: &'a str) -> Option<Container<'a>> {
+    let shape = Shape::BlockText { indent: text.len() - text.trim_start_matches(' ').len() };
+    let mut container = Container { shape, open: before(value, text), ..Container::default() };
+    for value in lines(text) {
+        container.push(Member { key: None, lead: "", value })?;
+    }
+    Some(container)
 }
 
 /// Splits a value that ends with the lines `block`.

@@ -89,10 +89,10 @@ fn text([_, start, item, separator, end]: [&str; 5], list: &[&str]) -> String {
     BOXES.iter().fold(text, |text, (value, mark)| text.replace(value, mark))
 }
 
-/// Git's merge of lists with one value per line; `None` for a conflict.
-fn merged_by_git(folder: &Path, lists: &[List; 3]) -> Option<String> {
-    for (name, list) in ["base", "local", "remote"].into_iter().zip(lists) {
-        fs::write(folder.join(name), list.join("\n") + "\n").unwrap();
+/// Git's merge; `None` for a conflict.
+pub fn merged_by_git(folder: &Path, versions: &[String; 3]) -> Option<String> {
+    for (name, text) in ["base", "local", "remote"].into_iter().zip(versions) {
+        fs::write(folder.join(name), text).unwrap();
     }
     let mut git = Command::new("git");
     git.args(["merge-file", "--stdout", "local", "base", "remote"]).current_dir(folder);
@@ -114,7 +114,7 @@ fn lists_with_repeated_values_are_merged_as_intended_or_as_git_does() {
         let lists = [base.clone(), edits[0].list(), edits[1].list()];
         let texts = lists.each_ref().map(|list| text(format, list));
         let found = merged(format[0], texts.each_ref().map(String::as_str));
-        let by_git = merged_by_git(folder.path(), &lists);
+        let by_git = merged_by_git(folder.path(), &lists.each_ref().map(|it| it.join("\n") + "\n"));
         cases += 1;
         conflicts += u32::from(found.is_none());
         gits_conflicts += u32::from(by_git.is_none());

@@ -95,7 +95,6 @@ fn an_added_line_stays_under_its_parent_and_heading() {
         ["- [ ] a\n", "- [x] a\n- b\n", "- [ ] a\n  5\n", "- [x] a\n  5\n- b\n"],
         ["# A\na\n", "# A\na\nb\n", "# A\na\n# C\nc\n", "# A\na\nb\n# C\nc\n"],
         ["# A\na\n", "# B\na\n", "# A\na\nb\n", "# B\na\nb\n"],
-        ["a\n", "a\n# L\n- b\n", "a\n# L\n- c\n", "a\n# L\n- c\n- b\n"],
         ["a\n", "a\nb\n", "a\n\nc\n", "a\nb\n\nc\n"],
         ["|a|\n|-|\n", "|a|\n|-|\n|1|\n", "|a|\n|-|\n\nb\n", "|a|\n|-|\n|1|\n\nb\n"],
         ["> a\n", "> a\n> b\n", "> a\n\n> c\n", "> a\n> b\n\n> c\n"],
@@ -114,6 +113,72 @@ fn an_added_line_stays_under_its_parent_and_heading() {
         ["a\n", "a\n[^1]: b\n", "a\n[^1]: c\n"],
     ];
     assert_conflicts("a.md", &conflicts);
+}
+
+#[test]
+fn an_old_line_may_get_another_heading_or_parent() {
+    let base = "Intro\n\n## Tasks\n\n- Projcet A\n  - one\n  - two\n- [ ] Call\n\n\
+                The well is dry.\n\n| a | b |\n|---|---|\n| 1 | 2 |\n";
+    let (title, subheading) = (("Intro", "# Farm\n\nIntro"), ("- Projcet", "### Now\n\n- Projcet"));
+    let (tick, child, row) =
+        (("[ ]", "[x]"), ("two\n", "two\n  - three\n"), ("2 |\n", "2 |\n| 3 | 4 |\n"));
+    for (ours, theirs, can_merge) in [
+        (title, tick, true),
+        (title, child, true),
+        (title, ("2 |\n", "2 |\n\n## Notes\n\nRain\n"), true),
+        (subheading, ("dry", "full"), true),
+        (subheading, ("  - two", "    - two"), true),
+        (subheading, child, false),
+        (("## Tasks\n\n", ""), tick, true),
+        (("## Tasks\n\n", ""), child, false),
+        (("## Tasks", "## Done\n\nNothing\n\n## Open"), child, true),
+        (("Projcet", "Project"), child, true),
+        (("| a |", "| c |"), row, true),
+        (("| a | b |", "| b | a |"), row, false),
+    ] {
+        let [local, remote] = [ours, theirs].map(|(old, new)| base.replace(old, new));
+        let both = can_merge.then(|| local.replace(theirs.0, theirs.1));
+        assert_eq!(merged("a.md", [base, &local, &remote]), both, "{ours:?} {theirs:?}");
+        assert_eq!(merged("a.md", [base, &remote, &local]), both, "{theirs:?} {ours:?}");
+    }
+    assert_conflicts("a.md", &[["a\n", "# Farm\na\n", "# Ranch\na\n"]]);
+}
+
+#[test]
+fn entries_that_begin_alike_stay_apart() {
+    let merges = [
+        ["a\n", "a\n# L\n- b\n", "a\n# L\n- c\n", "a\n# L\n- c\n# L\n- b\n"],
+        ["- a\n", "- a\n- b\n  - 5\n", "- a\n- b\n  - 7\n", "- a\n- b\n  - 7\n- b\n  - 5\n"],
+    ];
+    assert_merges("a.md", &merges);
+    let conflicts = [
+        ["- a\n", "- a\n- b\n  - 5\n", "- a\n- b\n  - 5\n  - paid\n"],
+        ["- a\n-\n", "- a\n- b\n  - 5\n", "- a\n- b\n  - 7\n"],
+    ];
+    assert_conflicts("a.md", &conflicts);
+}
+
+#[test]
+fn the_later_time_of_the_last_change_wins() {
+    for (key, times, can_merge) in [
+        ("updated", ["2026-01-05", "2026-01-09", "2026-02-01"], true),
+        ("date modified", ["'2026-01-05 09:00'", "'2026-01-05 09:30'", "'2026-01-05 10:00'"], true),
+        ("lastMod", ["", "2026-01-05T09:00+01:00", "2026-01-05T10:00+01:00"], true),
+        ("updated_at", ["1767600000000", "1767600009000", "1767700000000"], true),
+        ("updated", ["", "2026-01-05T09:00-05:00", "2026-01-05T10:00+01:00"], false),
+        ("updated", ["", "2026-01-05T09:00-05:00", "2026-01-05T10:00-01:00"], false),
+        ("updated", ["", "2026-01-05 01:00 PM", "2026-01-05 11:00 AM"], false),
+        ("updated", ["01/01/2026", "01/02/2026", "02/01/2026"], false),
+        ("due", ["2026-01-05", "2026-01-09", "2026-02-01"], false),
+        ("next update", ["2026-01-05", "2026-01-09", "2026-02-01"], false),
+    ] {
+        let note = |time, body| format!("---\n# When\n{key}: {time}\nb: 1\n---\n{body}");
+        let [base, early, late] = [(0, "a\nb\n"), (1, "A\nb\n"), (2, "a\nB\n")]
+            .map(|(index, body)| note(times[index], body));
+        let both = can_merge.then(|| note(times[2], "A\nB\n"));
+        assert_eq!(merged("a.md", [&base, &early, &late]), both, "{times:?}");
+        assert_eq!(merged("a.md", [&base, &late, &early]), both, "{times:?}");
+    }
 }
 
 #[test]
@@ -136,7 +201,9 @@ fn similar_insertions_are_a_conflict() {
             assert_eq!(merged(path, [base, &local, &remote]).is_none(), is_similar, "{ours:?}");
         }
     }
-    assert_conflicts("a.md", &[[base, &format!("{long}\n{base}"), &format!("{base}\n{long}")]]);
+    // Insertions at different places are merged, as by git.
+    let apart = [format!("{long}\n{base}"), format!("{base}\n{long}")];
+    assert_merges("a.md", &[[base, &apart[0], &apart[1], &format!("{}\n{long}", apart[0])]]);
     assert_conflicts("Makefile", &[["a:\n", "a:\n\tb\n", "a:\n\tc\n"]]);
 }
 
@@ -155,6 +222,7 @@ fn properties_are_merged_by_their_keys() {
             "a: b: d\nt: [@c, @a, @b]\n",
         ],
         ["t:\n", "t:\n  - a\n", "t:\n  - b\n", "t:\n  - b\n  - a\n"],
+        ["s: |\n a\n b\n c\n", "s: |\n A\n b\n c\n", "s: |\n a\n b\n", "s: |\n A\n b\n"],
         [
             "m:\n  a: 1\n",
             "m:\n  a: 2 # c\n",

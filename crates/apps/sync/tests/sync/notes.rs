@@ -4,6 +4,7 @@
 //! an edit has survived, and where it is.
 
 pub mod canvas;
+pub mod everyday;
 pub mod markdown;
 
 use std::collections::BTreeSet;
