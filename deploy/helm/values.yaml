@@ -20,6 +20,9 @@ holdVersion:
 config:
 # Further host names and IP addresses for the HTTPS certificates, such as [ranch.example.org].
 tlsNames:
+# Only with `helm template`: set this to true once the cluster runs, so that pods with empty volumes
+# never found another. `helm install` records that by itself.
+founded:
 # The revision of the release that may reset the values which it omits.
 resetRevision:
 

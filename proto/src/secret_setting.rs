@@ -15,6 +15,8 @@ pub const NOTIFICATIONS: &str = "notifications";
 pub const NOTIFICATIONS_OFF: &str = "notifications.off";
 /// The name of the setting with the HTTPS CA, once that has been replaced.
 pub const HTTPS_CA_SETTING: &str = "https-ca";
+/// Begins the name of each backup schedule's setting.
+pub const SCHEDULE_PREFIX: &str = "backup-";
 /// Maximum size of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 128 << 10;
 /// Maximum length of a name, in bytes.
@@ -23,7 +25,7 @@ const NAME_BYTES_MAX: usize = 64;
 /// The name of the setting with a backup schedule's options and credentials.
 #[must_use]
 pub fn schedule_name(repository: &str) -> String {
-    format!("backup-{}", hex::encode(&digest(repository.as_bytes())[..16]))
+    format!("{SCHEDULE_PREFIX}{}", hex::encode(&digest(repository.as_bytes())[..16]))
 }
 
 /// Whether a name has only lowercase letters, digits, `.`, `-` and `_`, and is short enough.

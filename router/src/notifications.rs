@@ -39,7 +39,8 @@ const LEDGER: &str = "notifications.state";
 const HEARTBEATS: &str = "notifications.heartbeats";
 
 /// Warnings that are sent like problems, because waiting for the problem costs data or service.
-const URGENT_WARNINGS: &[Check] = &[Check::DISK_LOW, Check::BACKUP_OVERDUE, Check::TOLERANCE_LOST];
+const URGENT_WARNINGS: &[Check] =
+    &[Check::DISK_LOW, Check::BACKUP_OVERDUE, Check::SCHEDULE_MISSING, Check::TOLERANCE_LOST];
 
 /// Maximum time between two looks at the status, and between two heartbeats. By default, Uptime
 /// Kuma needs one heartbeat a minute, and healthchecks.io accepts five.

@@ -16,6 +16,7 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
 from tempfile import mkdtemp
@@ -82,7 +83,8 @@ def check_role(release: Release) -> None:
     values = "image=ranch:1,secret=ranch,backup.schedule=@daily,backup.s3=s3://bucket/ranch"
     values += ",backup.serviceAccount=backups,backup.s3Secret=s3"
     values += ",backup.webIdentity.roleArn=role,backup.env.AWS_REGION=eu-west-1"
-    release.api.helm("install", "yes", CHART, "--set", values)
+    # The kubelet runs no pod of this release, so its founding would never end.
+    release.api.helm("install", "yes", CHART, "--no-hooks", "--set", values)
     job = release.api.get("apis/batch/v1", "cronjobs/yes-backup")["spec"]["jobTemplate"]
     pod = job["spec"]["template"]["spec"]
     variables = {it["name"]: it.get("value") for it in pod["containers"][0]["env"]}
@@ -260,6 +262,60 @@ def check_lost_volume(release: Release) -> None:
     expect(stored == "hay", "a readmitted node returns with an empty volume")
 
 
+def check_empty_volumes(release: Release) -> None:
+    """All volumes are missing for a while, as if their disks were not mounted."""
+    key = release.add_tenant("mounts")
+    release.request("insert?p=notes&c=1.1.1/1.1.1/1.1.1", "hay", key)
+    volumes = [release.home / name / "var/lib/ranch" for name in NODES[:3]]
+
+    def restart_after(change: Callable[[Path], object]) -> None:
+        release.kubelet.is_broken = lambda _: True
+        containers = [release.container(name) for name in NODES[:3]]
+        wait_until("the crash", lambda: all(it.process.poll() is not None for it in containers))
+        release.wait_for_ready([])
+        for volume in volumes:
+            change(volume)
+        release.kubelet.is_broken = lambda _: False
+
+    def mount(volume: Path) -> None:
+        shutil.rmtree(volume)
+        volume.with_name("disk").rename(volume)
+
+    restart_after(lambda volume: volume.rename(volume.with_name("disk")))
+    log = release.home / f"{NODES[0]}.log"
+    start = len(log.read_text())
+
+    def has_decided() -> bool:
+        return bool(release.ready_nodes()) or "mount the nodes' volumes" in log.read_text()[start:]
+
+    wait_until("the first node to say why it waits", has_decided)
+    time.sleep(QUIET_S)
+    is_founded = any("settled = true" in it.read_text() for it in identities(volumes))
+    expect(not is_founded and not release.ready_nodes(), "empty volumes found no second cluster")
+    restart_after(mount)
+    release.wait_for_rollout(3)
+    stored = release.request("select?p=notes&c=1.1.1/1.1.1/1.1.1", key=key)
+    expect(stored == "hay", "the cluster returns with its volumes")
+
+
+def identities(volumes: list[Path]) -> list[Path]:
+    """The files in which nodes keep their membership."""
+    return [file for volume in volumes for file in volume.glob("*/identity.toml")]
+
+
+def check_second_installation(release: Release) -> None:
+    """Follow 'If all volumes are empty', after the release has been uninstalled."""
+    wait_until("the pods' end", lambda: not release.api.get("api/v1", "pods")["items"])
+    again = ["install", "ranch", CHART, f"--set=image=ranch:1,{BASE}"]
+    hooks = release.api.helm(*again, "--dry-run=server")
+    expect("ranch-founding" not in hooks, "with the old claims, an installation founds nothing")
+    release.api.delete("api/v1", "persistentvolumeclaims")
+    wait_until("the claims", lambda: not release.api.get("api/v1", "persistentvolumeclaims")["items"])
+    release.api.helm(*again, "--wait")
+    expect(release.ready_nodes() == NODES[:3], "without them, it founds a new cluster")
+    expect(release.api.get("api/v1", "configmaps/ranch-founded"), "and records that")
+
+
 def new_installation(release: Release) -> None:
     """A cluster with machine keys, from its installation on."""
     release.api.helm("lint", "--strict", CHART, f"--set=image=ranch:1,{BACKUP}")
@@ -277,6 +333,7 @@ def new_installation(release: Release) -> None:
     expect(len(keys) == len(files) * 3, "each node has its own keys")
     volumes = release.container(NODES[0]).template["spec"]["volumes"]
     expect(not any("secret" in volume for volume in volumes), "a node mounts no Secret")
+    check_empty_volumes(release)
     refusal = release.try_upgrade("--reuse-values", f"--set={BACKUP}")
     expect("backup.loginSecret" in refusal, "a backup job without a login is refused")
     backup_key = release.ranch("admin-key", "add", "--label=backups")
@@ -297,6 +354,7 @@ def new_installation(release: Release) -> None:
     check_lost_volume(release)
     release.api.helm("uninstall", "ranch")
     wait_until("the job's end", lambda: not release.api.get("apis/batch/v1", "cronjobs")["items"])
+    check_second_installation(release)
 
 
 def own_ca(release: Release) -> None:
@@ -321,6 +379,7 @@ def own_ca(release: Release) -> None:
     release.wait_for_rollout(3)
     check_omitted_values(release, "backup.schedule", "backup.encryptionSecret", "config")
     check_repair(release, "image=ranch:1,holdVersion=true")
+    check_empty_volumes(release)
     check_backup(release)
     check_eviction(release)
     check_scaling(release)

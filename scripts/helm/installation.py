@@ -19,7 +19,7 @@ from pods import NODES, SERVICE, Pod, build_network
 
 CHART = Path(__file__).resolve().parents[2] / "deploy/helm"
 CONTROLLERS = (
-    "statefulset deployment replicaset disruption endpointslice garbagecollector pvc-protection"
+    "statefulset deployment replicaset job disruption endpointslice garbagecollector pvc-protection"
 )
 ROLLOUT_LIMIT_S = 400
 

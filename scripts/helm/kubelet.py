@@ -13,6 +13,8 @@ from pods import ADDRESSES, NODES, ROUTERS, Pod
 
 Condition = Callable[[Any], bool]
 ZONES = ["east", "west", "south"]
+COMPONENT = "app.kubernetes.io/component"
+PLACES_BY_COMPONENT = {"router": ROUTERS, "founding": ["founding"], "backup": []}
 # Kubernetes waits at least 10 s before it restarts a container.
 RESTART_DELAY_S = 3
 
@@ -43,7 +45,7 @@ class Kubelet:
                     name, labels = pod["metadata"]["name"], pod["metadata"]["labels"]
                     if "nodeName" in pod["spec"] or labels["app.kubernetes.io/instance"] != "ranch":
                         continue
-                    places = [name] if name in NODES else ROUTERS
+                    places = [name] if name in NODES else PLACES_BY_COMPONENT[labels[COMPONENT]]
                     if free := [place for place in places if place not in self.containers]:
                         self._bind(name, free[0])
             time.sleep(0.5)
@@ -61,7 +63,17 @@ class Kubelet:
         binding = {"metadata": {"name": name}, "target": {"name": f"under-{place}"}}
         self._api.create(f"pods/{name}/binding", binding)
         self.containers[place] = None
-        threading.Thread(target=self._run, args=(name, place), daemon=True).start()
+        target = self._run_job if place == "founding" else self._run
+        threading.Thread(target=target, args=(name, place), daemon=True).start()
+
+    def _run_job(self, name: str, place: str) -> None:
+        """Run a job's pod to its end."""
+        pod = self._read(name)
+        binary = self._binaries[pod["spec"]["containers"][0]["image"]]
+        code = Pod(self._api, self._home / place, binary, pod, "").process.wait()
+        del self.containers[place]
+        status = {"phase": "Failed" if code else "Succeeded"}
+        self._api.patch(f"pods/{name}/status", {"status": status})
 
     def _run(self, name: str, place: str) -> None:
         """Run a pod's container again and again, until the pod is deleted."""

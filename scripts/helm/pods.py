@@ -19,7 +19,8 @@ from api_server import NAMESPACE, ApiServer, run
 NODES = [f"ranch-{ordinal}" for ordinal in range(5)]
 # A Deployment starts new pods before it stops the old ones.
 ROUTERS = [f"router-{number}" for number in range(4)]
-ADDRESSES = {name: f"10.77.0.{10 + n}" for n, name in enumerate([*NODES, *ROUTERS, "backup"])}
+PLACES = [*NODES, *ROUTERS, "backup", "founding"]
+ADDRESSES = {name: f"10.77.0.{10 + n}" for n, name in enumerate(PLACES)}
 SERVICE = f"ranch.{NAMESPACE}.svc"
 
 
@@ -89,18 +90,18 @@ class Pod:
         (root / "etc/hosts").write_text("".join(hosts))
         (root / "etc/host.conf").write_text("multi on\n")
         (root / "etc/nsswitch.conf").write_text("hosts: files\n")
-        for mount in self._container["volumeMounts"]:
+        for mount in self._container.get("volumeMounts", []):
             (root / mount["mountPath"][1:]).mkdir(parents=True, exist_ok=True)
         projected = self.project()
-        for mount in self._container["volumeMounts"]:
+        for mount in self._container.get("volumeMounts", []):
             if mount["name"] not in projected:
                 shutil.chown(root / mount["mountPath"][1:], user, user)
 
     def project(self) -> list[str]:
         """Bring the volumes with a Secret or ConfigMap up to date, and return their names."""
-        places = {it["name"]: it["mountPath"][1:] for it in self._container["volumeMounts"]}
+        places = {it["name"]: it["mountPath"][1:] for it in self._container.get("volumeMounts", [])}
         projected = []
-        for volume in self.template["spec"]["volumes"]:
+        for volume in self.template["spec"].get("volumes", []):
             if source := volume.get("secret") or volume.get("configMap"):
                 projected.append(volume["name"])
                 for name, data in self._files(source).items():
@@ -123,13 +124,14 @@ class Pod:
     def _value(self, variable: Any, zone: str) -> str | None:
         if "value" in variable:
             return str(variable["value"])
-        if secret := variable["valueFrom"].get("secretKeyRef"):
-            try:
-                return self._files({"secretName": secret["name"]})[secret["key"]].decode()
-            except (ConnectionError, KeyError):
-                if secret.get("optional"):
-                    return None
-                raise
+        for kind, field in [("secretKeyRef", "secretName"), ("configMapKeyRef", "name")]:
+            if source := variable["valueFrom"].get(kind):
+                try:
+                    return self._files({field: source["name"]})[source["key"]].decode()
+                except (ConnectionError, KeyError):
+                    if source.get("optional"):
+                        return None
+                    raise
         return zone
 
     def _probe(self, kind: str) -> bool:

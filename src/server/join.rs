@@ -120,7 +120,7 @@ pub async fn join(args: JoinArgs) -> Result<(), CliError> {
     }
     // A local ranch.toml overrides the settings of the ranch, but not the flags of this command.
     local.config.tls.dir = tls_dir;
-    node::serve(local, Some(name), None, key, false).await
+    node::serve(local, Some(name), None, key, false, false).await
 }
 
 async fn read_token() -> Result<Secret, String> {

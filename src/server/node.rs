@@ -26,6 +26,10 @@ use super::kept_port::KeptPort;
 use super::process::{ServerError, host_name};
 use super::{addresses, join, memberships, new_keys, router, standing, system_limits, tls};
 
+const JOIN_ONLY_ADVICE: &str = "this node has no data, and --join-only keeps it from founding a \
+    cluster: mount the nodes' volumes. To start afresh, see 'If all volumes are empty' in \
+    docs/how-to/kubernetes.md";
+
 /// Arguments of `ranch node`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -45,6 +49,9 @@ pub struct NodeArgs {
     /// Failure zone of this node [default: as configured].
     #[arg(long)]
     zone: Option<String>,
+    /// Join the cluster, but never found one, even if all data directories are empty.
+    #[arg(long, env = "RANCH_JOIN_ONLY")]
+    join_only: bool,
     /// Stop when standard input ends, which happens when `ranch up` exits.
     #[arg(long, hide = true)]
     follow_parent: bool,
@@ -69,7 +76,7 @@ pub enum Action {
 /// Runs a node until it is asked to stop or fails.
 pub async fn run(args: NodeArgs) -> Result<(), CliError> {
     let local = LocalConfig::load(&args.local)?;
-    serve(local, args.name, args.zone, args.admin, args.follow_parent).await
+    serve(local, args.name, args.zone, args.admin, args.follow_parent, args.join_only).await
 }
 
 /// Runs the node `name` until it is asked to stop or fails.
@@ -79,6 +86,7 @@ pub async fn serve(
     zone: Option<String>,
     admin: AdminKeyArg,
     follow_parent: bool,
+    join_only: bool,
 ) -> Result<(), CliError> {
     let mut node = select(&mut local, name)?;
     node.zone = zone.filter(|zone| !zone.is_empty()).unwrap_or(node.zone);
@@ -87,7 +95,10 @@ pub async fn serve(
     }
     let _log = logging::start(&local.config.log);
     let stop = StopSignals::new().map_err(|source| CliError::Signals { source })?;
-    let record = memberships::of_node(&local, &node, follow_parent)?;
+    let mut record = memberships::of_node(&local, &node, follow_parent)?;
+    if join_only {
+        (record.is_join_only, record.advice) = (true, JOIN_ONLY_ADVICE.to_owned());
+    }
     // New keys could land beside the mount point, where they would override those on the volume.
     let has_keys = admin.admin_key.is_some() || local.root.join(ADMIN_KEY_FILE).exists();
     if record.misses_volume() && !has_keys {

@@ -4,6 +4,7 @@
 //! therefore reaches only `ranch up`, which stops them in order. Children keep a socket to their
 //! parent and stop by themselves when it exits for any reason. A [`single`] node has no children.
 
+mod backups;
 mod child;
 pub mod control;
 mod full_disk;
@@ -13,7 +14,9 @@ mod single;
 mod supervisor;
 mod welcome;
 
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -25,7 +28,7 @@ use ranch_http_client::api::admin;
 use ranch_http_client::{Call, Http};
 use ranch_terminal::notice;
 use ranch_terminal::signals::StopSignals;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::copies;
 use control::{ControlRequest, ControlResponse, ControlServer};
@@ -128,7 +131,11 @@ pub async fn run(args: UpArgs) -> Result<(), CliError> {
     let _url_file = plan.publish_url()?;
     let http = Http::new(&plan.url(), &plan.trust(), Some(&admin_key))?;
     let Some(listener) = listener else {
-        return Box::pin(single::run(&plan, admin_key, &http, stop)).await;
+        let successor = Box::pin(single::run(&plan, admin_key, &http, stop)).await?;
+        return successor.map_or(Ok(()), |program| {
+            let error = Command::new(&program).args(std::env::args_os().skip(1)).exec();
+            Err(CliError::file("start", &program)(error))
+        });
     };
     let (mut children, events) = Supervisor::start(plan.children(&admin_key, listener)?);
     let mut asked_to_stop = false;
@@ -162,11 +169,17 @@ async fn supervise(
         failure = first_failure(&mut events) => return Err(failure.into()),
     };
     children.enable_restarts();
+    // After an upgrade, only the new binary may know the cluster's formats.
+    let newest = watch::Sender::new(PathBuf::from(backups::OWN_PROGRAM));
     let answer = async |request: ControlRequest| match request {
         ControlRequest::List => ControlResponse::Names(children.names()),
         ControlRequest::Restart { name, program } => {
             notice(&format!("restarting {name} with {}", program.display()));
-            children.restart(&name, program).await
+            let response = children.restart(&name, program.clone()).await;
+            if response == ControlResponse::Done {
+                newest.send_replace(program);
+            }
+            response
         }
     };
     let reporting = async {
@@ -176,6 +189,7 @@ async fn supervise(
     };
     tokio::select! {
         failed = answer_requests(plan, &welcome, answer) => failed,
+        failure = backups::run(plan, http, newest.subscribe()) => Err(failure),
         () = reporting => Err(UpError::AllGivenUp { logs: plan.root().to_owned() }.into()),
     }
 }
@@ -256,7 +270,7 @@ async fn wait_until(
 }
 
 /// Whether the router is ready, which includes that the tenants of its tenants file exist.
-async fn is_ready(http: &Http) -> bool {
+pub async fn is_ready(http: &Http) -> bool {
     let call = Call::get("/health/ready", "checking the readiness of the ranch");
     http.send(&call).await.is_ok_and(|response| response.status().is_success())
 }

@@ -270,3 +270,44 @@ async fn a_refused_schedule_leaves_no_secret() {
         assert_eq!(setting["value"] != "", is_stored, "{setting}");
     }
 }
+
+async fn missing_schedules(ranch: &Ranch) -> Vec<String> {
+    // This request makes the router catch up.
+    admin_get(ranch, "secrets/notifications").await;
+    let findings = ranch.cluster().await.unwrap().checks.clone().into_iter();
+    findings.filter(|it| it.code == "schedule_missing").map(|it| it.message).collect()
+}
+
+#[tokio::test]
+async fn a_restore_reports_each_schedule_until_it_is_set_or_declined() {
+    let (ranch, _) = small_ranch("will").await;
+    let dirs = ["kept", "set", "declined", "later"].map(|name| ranch.dir().join(name));
+    let [kept, set, declined, later] = dirs.each_ref().map(|dir| path(dir));
+    for dir in [kept, set, declined] {
+        out(&ranch, &["backup", dir, "--every", "1h"]).await;
+    }
+    out(&ranch, &["backup", kept]).await;
+
+    // The new cluster has its first schedule, and a backup of its own, before the restore.
+    let restored = empty(1, 1).await;
+    out(&restored, &["backup", kept, "--every", "1d"]).await;
+    out(&restored, &["backup", kept]).await;
+    out(&restored, &["restore", kept]).await;
+    admin_get(&restored, "tenants/will/stats").await;
+    let missing = missing_schedules(&restored).await;
+    assert_eq!(missing.len(), 2, "{missing:?}");
+    assert_contains(&missing.concat(), &[set, declined, "every 3600 s"]);
+
+    // Neither a manual backup, nor a refused schedule, nor another restore ends the report.
+    out(&restored, &["backup", set]).await;
+    refusal(&run(&restored, &["backup", set, "--every", "1h", "--machine", ""]).await);
+    out(&restored, &["backup", later]).await;
+    assert_eq!(missing_schedules(&restored).await, missing);
+    let third = empty(1, 1).await;
+    out(&third, &["restore", later]).await;
+    assert_eq!(missing_schedules(&third).await.len(), 3);
+
+    out(&restored, &["backup", set, "--every", "2h"]).await;
+    out(&restored, &["backup", "--forget", declined]).await;
+    assert_eq!(missing_schedules(&restored).await, [""; 0]);
+}

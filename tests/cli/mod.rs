@@ -24,3 +24,4 @@ mod transfers;
 mod tutorials;
 mod unencrypted_addresses;
 mod up;
+mod up_maintenance;

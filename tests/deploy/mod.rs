@@ -11,6 +11,7 @@ mod household;
 mod identity;
 mod logins;
 mod machines;
+mod rebuilding;
 mod reset;
 mod upgrade;
 

@@ -20,7 +20,7 @@
 {{/* Helm ignores a misspelled value, such as holdversion. A parent chart adds the last two names. */}}
 {{- define "ranch.requireKnown" -}}
 {{- $known := list
-  `image|joinSecret|secret|shards|replicas|holdVersion|config|tlsNames|resetRevision`
+  `image|joinSecret|secret|shards|replicas|holdVersion|config|tlsNames|founded|resetRevision`
   `nodes\.(count|ids\.\d+|storage|storageClass|minReadySeconds|forceRevision|resources\..+)`
   `routers\.(count|resources\..+)`
   `backup\.(schedule|loginSecret|claim|s3|serviceAccount|s3Secret|encryptionSecret|args|env\..+)`

@@ -13,6 +13,11 @@ app.kubernetes.io/component: {{ last . }}
 {{ .Values.joinSecret | default (print .Release.Name "-join") }}
 {{- end }}
 
+{{/* The name of the ConfigMap that records that the cluster exists. */}}
+{{- define "ranch.founded" -}}
+{{ .Release.Name }}-founded
+{{- end }}
+
 {{/* The id of a node. Arguments: the root context and the ordinal. */}}
 {{- define "ranch.id" -}}
 {{ get ((first .).Values.nodes.ids | default dict) (last . | toString) | default (last . | add1) | int }}

@@ -31,6 +31,9 @@ spec:
             # A node that has joined starts without it.
             secretKeyRef: {name: {{ include "ranch.joinSecret" . | quote }}, key: join.secret, optional: true}
         {{- end }}
+        - name: RANCH_JOIN_ONLY
+          valueFrom:
+            configMapKeyRef: {name: {{ include "ranch.founded" . | quote }}, key: founded, optional: true}
         - name: ZONE
           valueFrom:
             fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}

@@ -9,6 +9,7 @@ metadata:
   name: {{ quote .Release.Name }}
   annotations:
     ranch/values: {{ include "ranch.chosen" .State.given | quote }}
+    ranch/records-founding: "true"
     checksum/pod: {{ include "ranch.checksum" . | quote }}
 data:
   ranch.toml: |

@@ -1,7 +1,8 @@
 //! A machine's record that a data directory has belonged to a cluster.
 //!
 //! The record lies outside the directory, so it tells an unmounted volume from a first start. While
-//! it exists, the node may join a cluster, but neither founds one nor lets another node do so.
+//! it exists, the node may join a cluster, but neither founds one nor lets another node do so. A
+//! pod has no place for it, so Kubernetes keeps it, and the node is told that it may only join.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -24,6 +25,8 @@ pub struct MembershipRecord {
     files: Vec<PathBuf>,
     /// What the operator can do while the record keeps the node waiting.
     pub advice: String,
+    /// Whether the cluster is known to exist, even without a file.
+    pub is_join_only: bool,
 }
 
 impl MembershipRecord {
@@ -34,7 +37,7 @@ impl MembershipRecord {
         let name = hex::encode(&digest(data_dir.as_os_str().as_encoded_bytes())[..16]);
         let files = places.iter().map(|place| absolute(place).join(&name));
         let files = files.filter(|file| !file.starts_with(&data_dir)).collect();
-        Self { data_dir, files, advice: String::new() }
+        Self { data_dir, files, ..Self::default() }
     }
 
     #[must_use]
@@ -43,13 +46,17 @@ impl MembershipRecord {
     }
 
     pub(crate) fn exists(&self) -> bool {
+        self.is_join_only || self.has_file()
+    }
+
+    fn has_file(&self) -> bool {
         self.files.iter().any(|file| file.exists())
     }
 
     /// Whether the directory has belonged to a cluster, and now has no member's data.
     #[must_use]
     pub fn misses_data(&self) -> bool {
-        self.exists() && !self.has_data()
+        self.has_file() && !self.has_data()
     }
 
     /// Whether the directory has a member's data.

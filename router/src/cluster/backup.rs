@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use ranch_api::admin::{BackupRepository, Check, Cluster, LastBackup};
+use ranch_api::admin::{BackupRepository, Check, Cluster, LastBackup, MissingSchedule};
 use ranch_platform::plural::counted;
 use ranch_proto::Directory;
 use ranch_proto::schema::{MetricFamily, RepositoryRecord, TenantRecord};
+use ranch_proto::secret_setting::SCHEDULE_PREFIX;
 
 use super::roughly;
 use crate::http::date;
@@ -25,7 +26,14 @@ pub fn last(directory: &Directory, now_ms: u64) -> LastBackup {
         failure: Some(known.failure).filter(|failure| !failure.is_empty()).or(failing),
         damaged_chunks: damaged.fold(known.damaged_chunks, u64::saturating_add),
         repositories: known.repositories.iter().map(|it| describe(it, now_ms)).collect(),
+        missing_schedules: missing_schedules(directory).collect(),
     }
+}
+
+/// The schedules that a restore has left out.
+pub fn missing_schedules(directory: &Directory) -> impl Iterator<Item = MissingSchedule> {
+    let settings = directory.secrets.iter().filter(|(name, _)| name.starts_with(SCHEDULE_PREFIX));
+    settings.filter_map(|(_, setting)| serde_json::from_slice(&setting.value).ok())
 }
 
 fn time(ms: u64) -> Option<String> {
@@ -106,6 +114,12 @@ pub(super) fn check(directory: &Directory, now_ms: u64, cluster: &mut Cluster) {
     if known.damaged_chunks > 0 {
         let message = format!("stored backups have {} damaged chunk(s)", known.damaged_chunks);
         cluster.report(Check::BACKUP_DAMAGED, message);
+    }
+    for MissingSchedule { repository, every_s } in missing_schedules(directory) {
+        let subject = format!("repository {repository}");
+        let message =
+            format!("{subject}: the restore has left out its backup schedule, every {every_s} s");
+        cluster.report_about(Check::SCHEDULE_MISSING, &subject, message);
     }
     let is_old = |ms: u64| now_ms.saturating_sub(ms) >= OVERDUE_H * 3_600_000;
     let has_old_tenant = || directory.tenants.values().any(|tenant| is_old(tenant.created_ms));

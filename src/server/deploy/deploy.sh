@@ -1,10 +1,19 @@
 #!/bin/sh
 # The steps that `ranch deploy` adds to those in ../upgrade/machine.sh. The command defines
-# `each_unit FUNCTION`, which passes each unit's path and text, and `config`, which prints the file.
+# `each_unit FUNCTION`, which passes each unit's path and text, `config`, which prints the file, and
+# $OWNER, its name in the lease.
 # shellcheck disable=SC3013 # dash, bash and BusyBox all have `-ef` and `-nt`.
 
 CONFIG=/etc/ranch/ranch.toml
 WANTS=/etc/systemd/system/multi-user.target.wants
+# Has the owner of the last lease, and its end in seconds since the boot.
+LEASE=/run/ranch-deploy.lease
+
+# A command that another one has overtaken must not go on with its outdated plan.
+case $STEP in deploy_greet | deploy_lease | deploy_disable) ;; *)
+    [ -z "$OWNER" ] || [ ! -e $LEASE ] || [ "$(cut -d ' ' -f 1 $LEASE)" = "$OWNER" ] ||
+        fail "another deployment has taken over this machine" ;;
+esac
 
 # Prefixes each line with the name of the fact that it belongs to.
 fact() { sed "s/^/$1 /"; echo; }
@@ -70,6 +79,40 @@ deploy_greet() {
     [ ! -e "$STAGE/job" ] || echo job
 }
 
+# Lets this command's lease end in $LEASE_S seconds, or else prints the other one. With $TAKES, it
+# replaces a lease that has expired, or whose owner is $ENDED.
+deploy_lease() {
+    umask 077
+    exec 8>>$LEASE.lock
+    flock -w 10 8
+    holder=$OWNER end=0
+    [ ! -e $LEASE ] || read -r holder end <$LEASE
+    if [ "$holder" = "$OWNER" ] || [ "$holder" = "$ENDED" ] || { [ -n "$TAKES" ] && [ "$end" -le "$(now)" ]; }; then
+        echo "$OWNER $(($(now) + LEASE_S))" >$LEASE.new
+        mv $LEASE.new $LEASE
+    else
+        printf 'holder %s\nend %s\n' "$holder" "$end"
+    fi
+}
+
+# Prints the variables that override settings. A stopped machine will read them from its file.
+variables() {
+    if [ "$node$router" = 00 ]; then
+        sed "s/=[\"']\(.*\)[\"']\$/=\1/" /etc/ranch/ranch.env
+    else
+        cat "/proc/$router/environ" "/proc/$node/environ" | tr '\0' '\n'
+    fi 2>/dev/null | grep -E '^RANCH_(CLUSTER|STORAGE|PLACEMENT|ROUTER|OAUTH|LIMITS|EMBEDDINGS|TLS|LOG|NODE)_'
+}
+
+# Prints the size of the disk that the data directory is on, or will be on.
+measure_disk() {
+    dir=$DATA_DIR
+    while [ ! -e "$dir" ]; do dir=$(dirname "$dir"); done
+    stat -f -c '%S %a %b' "$dir" | {
+        read -r block free all && printf 'free_bytes %s\ndisk_bytes %s\n' $((block * free)) $((block * all))
+    }
+}
+
 # Prints what the plan depends on, and changes nothing.
 deploy_survey() {
     find_program
@@ -77,7 +120,9 @@ deploy_survey() {
     identity=${IDENTITY_DIR:-$root/identity}
     node=$(main_pid ranch-node)
     router=$(main_pid ranch-router)
-    [ "$router" = 0 ] || echo router
+    if listens ranch-router; then echo router; fi
+    variables | fact variable
+    measure_disk || true
     for unit in ranch-node ranch-router; do [ ! -L $WANTS/$unit.service ] || echo "enabled $unit"; done
     sed -n 's/^node = /id /p' "$DATA_DIR/identity.toml" 2>/dev/null || true
     if is_member; then sed -n 's/^cluster_id = /cluster /p' "$DATA_DIR/identity.toml"; fi
@@ -104,12 +149,25 @@ deploy_survey() {
     if listens ranch-node; then echo "pid $(main_pid ranch-node)"; fi
 }
 
-deploy_ask() {
-    find_program
+# Runs a command, and prints its two streams as facts.
+capture() {
     errors=$(mktemp)
-    ranch $COMMAND ${ARGUMENT:+"$ARGUMENT"} 2>"$errors" | fact output
+    "$@" 2>"$errors" | fact output
     fact errors <"$errors"
     rm "$errors"
+}
+
+deploy_ask() {
+    find_program
+    capture ranch $COMMAND ${ARGUMENT:+"$ARGUMENT"}
+}
+
+# Connects to the router at $URL as a client. The installed binary may be too old for that.
+deploy_probe() {
+    find_program
+    find_root
+    [ ! -x "$RUN/new" ] || program=$RUN/new
+    capture env -i "$program" step probe "$URL" ${HAS_OUR_CA:+--ca "${IDENTITY_DIR:-$root/identity}/ca.crt"}
 }
 
 enter() {
@@ -149,8 +207,14 @@ deploy_inspect() {
     printf '%s' "$findings" | fact findings
     if [ -e "$program" ]; then save_previous; else (umask 022 && mkdir -p "${program%/*}"); fi
     write_job
+    # The new file may repair a router that does not run now.
+    case $UNITS in *ranch-router) echo ranch-router >router-unit ;; esac
     sync -f .
 }
+
+# Writes standard input to the file $2, with the mode $1. The `install` of uutils, as in Ubuntu,
+# cannot copy a pipe over a file.
+write_file() { rm -f "$2" && (umask 077 && cat >"$2") && chmod "$1" "$2"; }
 
 # The units can write only to /var/lib/ranch, and the backup units look for the admin key there.
 allow_root() {
@@ -159,7 +223,7 @@ allow_root() {
         case $unit in
             backup*) printf '[Unit]\nConditionPathExists=|%s/admin.key\n' "$root" ;;
             *) printf '[Unit]\nRequiresMountsFor=%s\n[Service]\nReadWritePaths=%s\n' "$root" "$root" ;;
-        esac | install -m 644 /dev/stdin /etc/systemd/system/ranch-$unit.service.d/data-dir.conf
+        esac | write_file 644 /etc/systemd/system/ranch-$unit.service.d/data-dir.conf
     done
     systemctl daemon-reload
 }
@@ -181,7 +245,8 @@ deploy_start() {
             if has_forgotten && [ ! -e "$root/join.secret" ]; then
                 for file in ca-links.crt members.toml; do rm -f "${IDENTITY_DIR:-$root/identity}/$file"; done
             fi
-            echo "$JOIN_SECRET" | install -m 600 -o ranch -g ranch /dev/stdin "$root/join.secret.new"
+            echo "$JOIN_SECRET" | write_file 600 join.secret
+            install -m 600 -o ranch -g ranch join.secret "$root/join.secret.new"
             mv -T "$root/join.secret.new" "$root/join.secret"
         fi
         sync -f "$root" /etc
@@ -189,6 +254,29 @@ deploy_start() {
     systemctl enable $UNITS
     sync $WANTS
     systemctl $verb $UNITS 9>&-
+}
+
+# Starts the router beside a running node. If it fails with its own file, it gets the new one, which
+# the node reads after its next restart.
+deploy_repair_router() {
+    enter
+    systemctl enable $UNITS
+    sync $WANTS
+    systemctl start $UNITS 9>&- || true
+    case $UNITS in *ranch-router) ;; *) return ;; esac
+    for _ in $(seq 8); do
+        if listens ranch-router; then return; fi
+        sleep 1
+    done
+    sh job.sh install
+    systemctl restart ranch-router 9>&-
+}
+
+# Restarts a machine that has failed after `deploy_start` with the files that it had before.
+deploy_go_back() {
+    enter
+    sh job.sh restore
+    systemctl restart $UNITS 9>&-
 }
 
 # Installs the file, or else $TEXT. It differs only in comments and other nodes, so it needs no restart.
@@ -202,6 +290,17 @@ deploy_rewrite() {
     sync "$file.new"
     mv "$file.new" "$file"
     sync "${file%/*}"
+}
+
+# Runs `ranch step declared` on the request in $REQUEST, whose secrets must not be arguments.
+# The previous release lacks that step, and shows its status instead.
+deploy_declared() {
+    find_program
+    if "$program" step declared --help >/dev/null 2>&1; then
+        printf %s "$REQUEST" | ranch step declared 2>&1 || true
+    else
+        ranch status --json 2>/dev/null | tr -d '\n'
+    fi
 }
 
 deploy_release_drain() { lock; release_drain; }

@@ -1,16 +1,22 @@
 //! `ranch step`: the parts of the scripts in `deploy.sh` and `job.sh` that a shell cannot do.
 
 use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Subcommand;
 use ranch_cli::error::CliError;
 use ranch_cli::{invitation, output};
 use ranch_connection::local::LocalConfig;
-use ranch_connection::options::LocalArgs;
+use ranch_connection::options::{AdminArgs, LocalArgs};
+use ranch_http_client::{Call, Http, Trust};
 use serde_json::Value;
 
 use super::DeployError;
 use crate::server::{doctor, node};
+
+/// Maximum silence of a router that is checked.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub enum StepCommand {
@@ -32,8 +38,23 @@ pub enum StepCommand {
         /// Name of the node.
         node: String,
     },
+    /// Check that a router serves, as a client without a key would.
+    Probe {
+        /// The router's address.
+        url: String,
+        /// The CA of its certificate [default: any].
+        #[arg(long)]
+        ca: Option<PathBuf>,
+    },
     /// Print the login command, if the routers accept other machines.
     Login(LocalArgs),
+    /// Read or change backup schedules and the webhook, as the request on standard input says.
+    Declared(AdminArgs),
+    /// Wait until a router is ready. The Helm chart then records that its cluster exists.
+    AwaitReady {
+        /// The router's address. Its certificate is not verified.
+        url: String,
+    },
 }
 
 pub async fn run(command: StepCommand) -> Result<(), CliError> {
@@ -51,6 +72,25 @@ pub async fn run(command: StepCommand) -> Result<(), CliError> {
             // A router that does not answer leaves the input empty.
             let status: Value = serde_json::from_reader(io::stdin().lock()).unwrap_or_default();
             output::line(&summary(&status, &node).join("\n"))
+        }
+        StepCommand::Declared(admin) => {
+            let json =
+                io::read_to_string(io::stdin()).map_err(|source| CliError::Input { source })?;
+            output::line(&Box::pin(super::declared::request::serve(&json, &admin)).await?)
+        }
+        StepCommand::AwaitReady { url } => {
+            let http = Http::new(&url, &Trust::Anyone, None)?;
+            while !crate::server::up::is_ready(&http).await {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            Ok(())
+        }
+        StepCommand::Probe { url, ca } => {
+            let http = Http::new(&url, &ca.map_or(Trust::Anyone, Trust::Ca), None)?;
+            // Without padding, the router would conclude that it is behind a load balancer.
+            let call = Call::get("/health/serving?padding=x", "checking the router");
+            http.with_idle_timeout(PROBE_TIMEOUT).ask_bytes(&call).await?;
+            output::line("serving")
         }
         StepCommand::Login(local) => {
             let config = LocalConfig::load(&local)?.config;

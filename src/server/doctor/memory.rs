@@ -5,8 +5,7 @@ use std::fs;
 
 use ranch_cli::output::human_bytes;
 use ranch_config::Config;
-use ranch_config::memory::{self, MEMORY_MB_MIN, NodeMemory, proc_bytes};
-use ranch_platform::cgroup;
+use ranch_config::memory::{self, MEMORY_MB_MIN, NodeMemory, SHARES_VARIABLE, proc_bytes};
 
 use super::finding::Finding;
 
@@ -24,7 +23,7 @@ pub struct Memory {
     pub occupied: u64,
     /// Swapped memory of the running nodes.
     pub swapped: u64,
-    /// The smallest memory limit of the control groups of these nodes, or of this process.
+    /// The smallest share that these nodes, or else this process, have in their control groups.
     pub limit: Option<u64>,
 }
 
@@ -51,7 +50,7 @@ pub fn judge(memory: &Memory, config: &Config, nodes: usize) -> Finding {
     if let Some(enforced) = memory.limit.filter(|enforced| *enforced < limit) {
         let (enforced, limit) = (human_bytes(enforced), human_bytes(limit));
         let says = format!("the control group allows {enforced}, but a node may use {limit}");
-        let remedy = "raise its limit (MemoryMax= of the unit), or lower [limits] memory_mb";
+        let remedy = "raise its limit (MemoryMax= or MemoryHigh=), or lower [limits] memory_mb";
         return Finding::problem(CHECK, says, remedy);
     }
     if memory.swapped > SWAPPED_MAX {
@@ -93,10 +92,13 @@ pub fn inspect(pids: &[u32]) -> Memory {
     }
     let own = [std::process::id()];
     let grouped = if pids.is_empty() { &own[..] } else { pids };
-    // Version 1 of control groups shows a huge number if there is no limit.
-    let total = proc_bytes(&read("/proc/meminfo".to_owned()), "MemTotal:").unwrap_or(0);
-    let limits = grouped.iter().filter_map(|pid| cgroup::memory_limit(*pid));
-    memory.limit = limits.filter(|limit| *limit < total).min();
+    let total = proc_bytes(&read("/proc/meminfo".to_owned()), "MemTotal:");
+    let share = |pid: &u32| {
+        let (variables, name) = (read(format!("/proc/{pid}/environ")), SHARES_VARIABLE);
+        let shares = variables.split('\0').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+        memory::group_share(*pid, shares, total)
+    };
+    memory.limit = grouped.iter().filter_map(share).min();
     memory
 }
 

@@ -10,6 +10,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ranch_config::memory::SHARES_VARIABLE;
 use ranch_proto::api_key::Secret;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncReadExt;
@@ -47,6 +48,8 @@ pub struct ChildSpec {
     pub args: Vec<String>,
     /// Worker threads of its runtime, unless the environment sets them.
     pub threads: usize,
+    /// Number of processes that share the memory limit of its control group.
+    pub processes: usize,
     /// Admin key, passed in the environment, which other users cannot read.
     pub admin_key: Option<Secret>,
     /// File to which its output is appended.
@@ -81,6 +84,7 @@ impl ChildSpec {
             .args(&self.args)
             .env_remove("RANCH_ADMIN_KEY")
             .env_remove(kept_port::MANAGER_VARIABLE)
+            .env(SHARES_VARIABLE, self.processes.to_string())
             .stdin(OwnedFd::from(theirs))
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -182,6 +186,7 @@ mod tests {
     fn shell(dir: &Path, script: &str) -> ChildSpec {
         ChildSpec {
             threads: 1,
+            processes: 1,
             name: "shell".to_owned(),
             program: "/bin/sh".into(),
             args: vec!["-c".to_owned(), script.to_owned()],

@@ -10,6 +10,7 @@ use ranch_config::{Config, NodeConfig, host_and_port};
 use ranch_connection::local::{
     ADMIN_KEY_FILE, DEMO_KEY_FILE, LocalConfig, ROUTER_URL_FILE, SINGLE_NODE_FILE,
 };
+use ranch_connection::options::LocalArgs;
 use ranch_http_client::Trust;
 use ranch_net::tls::Security;
 use ranch_platform::atomic_file;
@@ -19,6 +20,7 @@ use super::child::ChildSpec;
 use super::control::ROUTER;
 use super::welcome::DEMO;
 use super::{UpArgs, UpError};
+use crate::server::deploy::declared::Declared;
 use crate::server::{memberships, new_keys, process, router, tls};
 
 /// The file with the address of the running router, which is removed when this is dropped.
@@ -42,6 +44,8 @@ pub struct Plan {
     pub runs_all_nodes: bool,
     /// Whether the only node and its router run in this process.
     pub is_single: bool,
+    /// The file's backup schedules and webhook.
+    pub declared: Declared,
     given_key: Option<Secret>,
     data_dir: Option<PathBuf>,
     listen_flag: bool,
@@ -73,7 +77,18 @@ impl Plan {
         let nodes: Vec<String> = here.iter().map(|node| node.name.clone()).collect();
         let runs_all_nodes = nodes.len() == local.config.nodes.len();
         let (given_key, data_dir) = (args.admin.admin_key, args.local.data_dir);
-        Ok(Self { local, nodes, runs_all_nodes, is_single, given_key, data_dir, listen_flag })
+        let declared = local.config_file.as_ref().map(|file| Declared::of(&local.config, file));
+        let declared = declared.transpose()?.unwrap_or_default();
+        Ok(Self {
+            local,
+            nodes,
+            runs_all_nodes,
+            is_single,
+            declared,
+            given_key,
+            data_dir,
+            listen_flag,
+        })
     }
 
     /// Directory with keys and logs.
@@ -243,11 +258,13 @@ impl Plan {
         let threads = processors.div_ceil(self.nodes.len().max(1));
         let spec = |name: &str, mut args: Vec<String>, key: Option<&Secret>| {
             args.extend(self.local_args());
+            args.push("--follow-parent".to_owned());
             ChildSpec {
                 name: name.to_owned(),
                 program: program.clone(),
                 args,
                 threads,
+                processes: self.nodes.len() + 1,
                 admin_key: key.cloned(),
                 log: self.log_of(name),
                 listener: None,
@@ -274,12 +291,17 @@ impl Plan {
         Ok(nodes.chain(std::iter::once(router)).collect())
     }
 
+    /// Where the configuration and the data are.
+    pub fn locations(&self) -> LocalArgs {
+        LocalArgs { config: self.local.config_file.clone(), data_dir: self.data_dir.clone() }
+    }
+
     /// Flags with which a child loads the same configuration.
-    fn local_args(&self) -> Vec<String> {
+    pub fn local_args(&self) -> Vec<String> {
         let pair = |flag: &str, path: &Path| [flag.to_owned(), path.to_string_lossy().into_owned()];
         let config = self.local.config_file.iter().flat_map(|file| pair("--config", file));
         let data_dir = self.data_dir.iter().flat_map(|dir| pair("--data-dir", dir));
-        config.chain(data_dir).chain(std::iter::once("--follow-parent".to_owned())).collect()
+        config.chain(data_dir).collect()
     }
 }
 
@@ -310,7 +332,7 @@ fn is_free(addr: std::net::SocketAddr) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ranch_connection::options::{AdminKeyArg, LocalArgs};
+    use ranch_connection::options::AdminKeyArg;
 
     fn plan(dir: &Path, key: Option<&str>) -> Plan {
         let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("ranch.toml");
@@ -341,6 +363,7 @@ mod tests {
         assert_eq!(children[0].admin_key, Some(key));
         assert_eq!(children[0].log, dir.path().join("node1.log"));
         assert_eq!(children[3].admin_key, None);
+        assert!(children.iter().all(|child| child.processes == 4));
         assert!(children[3].args.contains(&"127.0.0.1:18080".to_owned()));
         assert!(children[3].args.contains(&"t.json".to_owned()));
         let open = ["--open-tenant".to_owned(), "demo".to_owned()];

@@ -17,7 +17,7 @@ use super::UpgradeError;
 const VERSIONS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Output of `ranch versions`.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct BinaryVersions {
     pub version: String,
     /// The commit that it was built from, if that is known.
@@ -57,6 +57,8 @@ pub struct Binary {
     /// The binary's path within the Debian package, if the file is one.
     pub in_package: Option<&'static str>,
     pub versions: BinaryVersions,
+    /// A package's binary, for machines that run none from a package, and its directory.
+    pub unpacked: Option<(Box<Self>, TempDir)>,
 }
 
 impl Binary {
@@ -67,14 +69,20 @@ impl Binary {
         let path = path.canonicalize().map_err(|error| unusable(error.to_string()))?;
         let bytes = path.metadata().map_err(|error| unusable(error.to_string()))?.len();
         let is_package = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("deb"));
-        let unpacked = is_package.then(|| unpack(&path)).transpose();
-        let unpacked = unpacked.map_err(|error| unusable(error.to_string()))?;
-        let program = unpacked.as_ref().map(|(dir, inside)| dir.path().join(inside));
-        let output =
-            run_versions(program.as_ref().unwrap_or(&path), None).await.map_err(unusable)?;
+        if is_package {
+            let (dir, inside) = unpack(&path).map_err(|error| unusable(error.to_string()))?;
+            let bare = Box::pin(Self::inspect(&dir.path().join(inside))).await;
+            let bare = bare.map_err(|error| match error {
+                UpgradeError::Unusable { reason, .. } => unusable(reason),
+                other => other,
+            })?;
+            let (versions, unpacked) = (bare.versions.clone(), Some((Box::new(bare), dir)));
+            return Ok(Self { path, bytes, in_package: Some(inside), versions, unpacked });
+        }
+        let output = run_versions(&path, None).await.map_err(unusable)?;
         let versions = serde_json::from_slice(&output.stdout)
             .map_err(|_| unusable("it does not print the versions that it supports".to_owned()))?;
-        Ok(Self { path, bytes, in_package: unpacked.map(|(_, inside)| inside), versions })
+        Ok(Self { path, bytes, in_package: None, versions, unpacked: None })
     }
 
     /// Runs `ranch versions` again, with an environment variable. Not for a package.

@@ -53,16 +53,30 @@ unpack() {
     ./new versions >/dev/null
 }
 
-save_previous() {
-    # The file on disk may already be newer than the running process.
+# Sets $program to the services' binary, and $running to that of their process.
+find_running() {
     pid=${NODE_PID:-$(main_pid ranch-router)}
     if [ "$pid" != 0 ]; then
         program=$(tr '\0' '\n' <"/proc/$pid/cmdline" | head -n 1)
         running=/proc/$pid/exe
     fi
     program=$(command -v "${program:-ranch}") || fail "cannot find the installed ranch"
-    cp "${running:-$program}" previous
     program=$(readlink -f "$program")
+}
+
+# Prints `yes` if the package would replace the services' binary. `ranch deploy`, for example, has
+# installed it elsewhere.
+takes_package() {
+    find_running
+    if command -v dpkg >/dev/null && [ "$program" = "$(readlink -m "/$IN_PACKAGE")" ]; then
+        echo yes
+    fi
+}
+
+save_previous() {
+    find_running
+    # The file on disk may already be newer than the running process.
+    cp "${running:-$program}" previous
     if [ -n "$IN_PACKAGE" ] && dpkg-query -s ranch 2>&1 | grep -q '^Status:.* installed'; then
         repack
     fi

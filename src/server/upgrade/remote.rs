@@ -27,6 +27,7 @@ pub const STEP_TIMEOUT: Duration = Duration::from_mins(5);
 /// Maximum time for a step that watches a job, and so reports every 20 s.
 const FOLLOW_TIMEOUT: Duration = Duration::from_mins(1);
 
+#[derive(Clone)]
 pub struct Remote<'a> {
     ssh: Ssh,
     binary: &'a Binary,
@@ -82,9 +83,20 @@ impl<'a> Remote<'a> {
         self.follow(machine, "settle", " (from an earlier upgrade)").await.map(drop)
     }
 
-    /// Copies the binary or package to a machine, without changing what it runs.
+    /// Copies the binary or package to a machine, without changing what it runs. A machine whose
+    /// services would not run the package's binary gets only that binary.
     pub async fn stage(&self, machine: &Node, has_node: bool) -> Result<(), CliError> {
         self.step(machine, "prepare", &[], STEP_TIMEOUT).await?;
+        if let (Some(inside), Some((bare, _))) = (self.binary.in_package, &self.binary.unpacked) {
+            let variables = [("IN_PACKAGE", inside)];
+            if self.step(machine, "takes_package", &variables, STEP_TIMEOUT).await? != "yes" {
+                return Remote { binary: bare, ..self.clone() }.send(machine, has_node).await;
+            }
+        }
+        self.send(machine, has_node).await
+    }
+
+    async fn send(&self, machine: &Node, has_node: bool) -> Result<(), CliError> {
         self.upload(machine).await?;
         let variables = [("NODE_UNIT", if has_node { "ranch-node" } else { "" })];
         if self.inspect(machine, "inspect", &variables).await?.ends_with("no reader") {

@@ -323,9 +323,13 @@ impl Api {
         Ok(())
     }
 
+    pub(crate) async fn last_backup(&self) -> Result<LastBackup, ClientError> {
+        self.http.ask_json(&repositories_call()).await
+    }
+
     /// The repositories that the ranch knows.
     pub(crate) async fn repositories(&self) -> Result<Vec<BackupRepository>, ClientError> {
-        Ok(self.http.ask_json::<LastBackup>(&repositories_call()).await?.repositories)
+        Ok(self.last_backup().await?.repositories)
     }
 
     pub(crate) async fn set_schedule(

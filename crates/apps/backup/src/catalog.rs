@@ -3,7 +3,7 @@
 //! A backup is named after the cluster's clock, which may be wrong, so names do not determine the
 //! order. Each backup has a sequence number instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ranch_platform::plural::counted;
 
@@ -146,6 +146,17 @@ pub fn sorted(mut entries: Vec<CatalogEntry>) -> Vec<CatalogEntry> {
     }
     keyed.sort_by(|one, other| one.0.cmp(&other.0));
     keyed.into_iter().map(|(_, entry)| entry).collect()
+}
+
+/// Omits the clusters whose backups have no tenants, if there are others. A rebuilt cluster's
+/// schedule takes such backups before the restore.
+pub fn without_unused_clusters(mut catalog: Vec<CatalogEntry>) -> Vec<CatalogEntry> {
+    let origins = catalog.iter().filter_map(|entry| entry.origin.as_ref());
+    let used = origins.filter(|it| it.tenants > 0 || !it.incomplete.is_empty());
+    let used: BTreeSet<_> = used.map(|it| it.cluster_id.clone()).collect();
+    let counts = |origin: &Origin| used.is_empty() || used.contains(&origin.cluster_id);
+    catalog.retain(|entry| entry.origin.as_ref().is_none_or(counts));
+    catalog
 }
 
 /// Describes the newest backup of each cluster in a sorted catalog.

@@ -277,7 +277,7 @@ impl Index {
     }
 
     /// Reads the backup with this name. Without a name, reads the newest backup, provided that all
-    /// backups belong to one cluster.
+    /// backups belong to one cluster. Clusters that have never had a tenant do not count.
     pub async fn choose(
         &self,
         repository: &Repository,
@@ -290,6 +290,7 @@ impl Index {
             }
             return repository.read(name).await;
         }
+        let catalog = catalog::without_unused_clusters(catalog);
         let choices = catalog::choices(&catalog);
         if choices.len() > 1 {
             return Err(BackupError::SeveralClusters { path, choices });

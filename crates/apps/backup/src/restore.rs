@@ -15,7 +15,9 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use ranch_api::admin::{BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals};
+use ranch_api::admin::{
+    BeginRestoreResponse, ExistingTenant, ExistingTenants, ExpectedTotals, MissingSchedule,
+};
 use ranch_proto::backup::{self, Digest};
 use ranch_proto::hex;
 use ranch_proto::schema::{
@@ -28,6 +30,7 @@ use crate::index::Index;
 use crate::manifest::StoredTenant;
 use crate::repository::{Repository, RepositoryOptions, StoredBackup};
 use crate::restores::{NAMING_BYTES, Restores};
+use crate::schedule;
 use crate::source::{BackupChoice, DamagedTenant, Source, before_purge};
 use crate::transfer_rate::TransferRate;
 use crate::verify::read_scrolls;
@@ -47,7 +50,8 @@ const NAMED: usize = 5;
 /// The tenant that is created with a ranch.
 const DEMO: &str = "demo";
 const UNPROTECTED: &str = "a restore brings back no backup schedules, notifications or heartbeats: \
-    set them with `ranch backup DIR --every 1h` and `ranch notify WEBHOOK`";
+    unless ranch.toml declares them, set them with `ranch backup DIR --every 1h` and `ranch notify \
+    WEBHOOK`";
 
 pub struct RestoreOptions {
     pub repository: RepositoryOptions,
@@ -161,10 +165,6 @@ async fn restore_from(
     };
     if options.selection.is_none() {
         api.console.notice(UNPROTECTED);
-        for RepositoryRecord { name, interval_s, .. } in &source.records.schedules {
-            api.console
-                .notice(&format!("not restored: the schedule of {name}, every {interval_s} s"));
-        }
     }
     let mut from_before_loss = source.marked;
     from_before_loss.retain(|id| source.backup.manifest.complete_tenant(id).is_some());
@@ -216,6 +216,11 @@ impl Restore<'_> {
         if self.source.records.forbids_child_keys {
             self.api.forbid_child_keys().await?;
             self.api.console.notice("as in the backed-up ranch, tenants cannot create keys");
+        }
+        // Before any tenant, so that no interruption leaves a restored cluster without the report.
+        for RepositoryRecord { name, interval_s, .. } in &self.source.records.schedules {
+            let missing = MissingSchedule { repository: name.clone(), every_s: *interval_s };
+            schedule::note_missing(self.api, &missing).await?;
         }
         let bytes = tenants.iter().map(|tenant| tenant.exported.storage_bytes);
         let bar = self.api.console.progress(bytes.sum(), "restore");

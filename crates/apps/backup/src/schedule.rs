@@ -6,8 +6,11 @@
 //! - The options, the encryption key and the credentials are one secret setting. A machine keeps
 //!   them only in memory, so it needs no set-up.
 //! - A scheduled run never creates a repository, see [`crate::destination`].
+//! - A restore leaves a [`MissingSchedule`] in the place of that setting.
 
-use std::collections::HashSet;
+pub mod declared;
+
+use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,7 +18,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_api::admin::{BackupRepository, BackupResult, BackupTrigger, SecretValue};
+use ranch_api::admin::{
+    BackupRepository, BackupResult, BackupTrigger, MissingSchedule, SecretValue,
+};
 use ranch_proto::secret_setting::schedule_name;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +35,9 @@ use crate::retention::Retention;
 use crate::run::{BackupOptions, RunResult};
 use crate::storage::{Location, S3Access, S3Location};
 
+/// Maximum seconds between two scheduled backups: a year.
+pub const EVERY_S_MAX: u64 = 365 * 86_400;
+
 /// Pause between two looks at the schedules, while a run keeps the timer from firing.
 const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -37,7 +45,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 const COMPARE_S: u64 = 90;
 
 /// The secret setting's JSON. [`ranch_api::theft`] knows where its secrets are.
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize)]
 struct Settings {
     /// `None` for a directory, whose path is the repository's name.
     s3: Option<Bucket>,
@@ -49,6 +57,42 @@ struct Settings {
 }
 
 impl Settings {
+    fn new(
+        location: &Location,
+        key: Option<&EncryptionKey>,
+        retention: Retention,
+        rate_mb_s: f64,
+    ) -> Result<Self, BackupError> {
+        let s3 = match location {
+            Location::S3(s3) => Some(Bucket { url: s3.to_string(), access: s3.own_access()? }),
+            Location::Directory(_) => None,
+        };
+        let encryption_key = key.map(EncryptionKey::expose);
+        Ok(Self { s3, encryption_key, retention, rate_mb_s, id: None })
+    }
+
+    fn options(
+        &self,
+        name: &str,
+        api: &Api,
+        idle_timeout: Duration,
+    ) -> Result<BackupOptions, BackupError> {
+        let location = match &self.s3 {
+            Some(Bucket { url, access }) => {
+                let parsed = url.strip_prefix("s3://").and_then(|it| S3Location::parse(it).ok());
+                let parsed = parsed.ok_or(BackupError::ScheduleSettings)?;
+                Location::S3(parsed.with_access(access.clone()))
+            }
+            None => Location::Directory(PathBuf::from(name)),
+        };
+        let decode =
+            |key: &String| EncryptionKey::decode(key.as_bytes(), Path::new("its schedule"));
+        let key = self.encryption_key.as_ref().map(decode).transpose()?;
+        let repository = repository_options(location, key, api, idle_timeout);
+        let Self { retention, rate_mb_s, .. } = *self;
+        Ok(BackupOptions { repository, retention, rate_mb_s, accepts_new_repository: false })
+    }
+
     /// `None` if they are missing or malformed.
     async fn read(api: &Api, name: &str) -> Result<Option<Self>, BackupError> {
         let SecretValue { value, .. } = api.secret(&schedule_name(name)).await?;
@@ -62,7 +106,7 @@ impl Settings {
     }
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize)]
 struct Bucket {
     url: String,
     access: S3Access,
@@ -93,10 +137,8 @@ pub async fn schedule(
 ) -> Result<(), BackupError> {
     let BackupOptions { repository, retention, rate_mb_s, .. } = options;
     let known = api.repositories().await?;
-    let s3 = match &repository.location {
-        Location::S3(s3) => Some(Bucket { url: s3.to_string(), access: s3.own_access()? }),
-        Location::Directory(_) => None,
-    };
+    let mut settings =
+        Settings::new(&repository.location, repository.key.as_deref(), *retention, *rate_mb_s)?;
     let name = names::among(&known, repository.location.name()).await;
     let unlocked = Repository::unlocked(repository)?;
     let known_id = destination::check(api, &unlocked, options).await?;
@@ -107,24 +149,39 @@ pub async fn schedule(
         Err(error) => return Err(error),
     }
     unlocked.check_versioning().await;
-    let encryption_key = repository.key.as_deref().map(EncryptionKey::expose);
-    let id = unlocked.identify(known_id).await?;
-    let settings =
-        Settings { s3, encryption_key, retention: *retention, rate_mb_s: *rate_mb_s, id };
+    settings.id = unlocked.identify(known_id).await?;
+    let before = api.secret(&schedule_name(&name)).await?.value;
     settings.write(api, &name).await?;
     let scheduled = api.set_schedule(&name, machine, every_s).await;
     if scheduled.is_err() && !known.iter().any(|it| it.name == name && it.every_s.is_some()) {
         // No command would list or remove these credentials. The first error matters more.
-        let _ = api.set_secret(&schedule_name(&name), String::new()).await;
+        let _ = api.set_secret(&schedule_name(&name), before).await;
     }
     Ok(scheduled?)
 }
 
-/// Removes a repository's schedule, settings and health. Its backups stay.
+/// Makes the cluster report a schedule that a restore has left out, unless it has that schedule.
+pub async fn note_missing(api: &Api, missing: &MissingSchedule) -> Result<(), BackupError> {
+    let name = names::among(&api.repositories().await?, missing.repository.clone()).await;
+    if Settings::read(api, &name).await?.is_some() {
+        return Ok(());
+    }
+    let MissingSchedule { repository, every_s } = missing;
+    api.console.notice(&format!("not restored: the schedule of {repository}, every {every_s} s"));
+    let missing = MissingSchedule { repository: name.clone(), every_s: *every_s };
+    let text = serde_json::to_string(&missing).map_err(|_| BackupError::ScheduleSettings)?;
+    Ok(api.set_secret(&schedule_name(&name), text).await?)
+}
+
+/// Removes a repository's schedule, settings and health, or declines its missing schedule. Its
+/// backups stay.
 pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
-    let all = api.repositories().await?;
-    let as_path = names::among(&all, names::of_directory(Path::new(name))).await;
-    let all: Vec<_> = all.into_iter().map(|it| it.name).collect();
+    let known = api.last_backup().await?;
+    let as_path = names::among(&known.repositories, names::of_directory(Path::new(name))).await;
+    let missing = known.missing_schedules.into_iter().map(|it| it.repository);
+    let all: BTreeSet<_> =
+        known.repositories.into_iter().map(|it| it.name).chain(missing).collect();
+    let all = Vec::from_iter(all);
     let exact = all.iter().find(|known| *known == name || **known == as_path);
     // A bucket's name ends with its server, which is needed only to tell namesakes apart.
     let start = format!("{}@", name.trim_end_matches('/'));
@@ -136,6 +193,16 @@ pub async fn forget(api: &Api, name: &str) -> Result<(), BackupError> {
     // In this order, an interruption leaves a schedule that fails visibly, and no unused secret.
     api.set_secret(&schedule_name(name), String::new()).await?;
     Ok(api.forget(name).await?)
+}
+
+/// Whether a [`Runner`] may find work in this repository: a backup, or a comparison after one.
+pub fn may_need_a_run(it: &BackupRepository) -> bool {
+    it.due || is_just_used_directory(it)
+}
+
+fn is_just_used_directory(it: &BackupRepository) -> bool {
+    let is_recent = !it.failing && it.age_s.is_some_and(|age_s| age_s < COMPARE_S);
+    is_recent && it.every_s.is_some() && !it.name.starts_with("s3://")
 }
 
 /// A machine that takes scheduled backups.
@@ -177,9 +244,7 @@ impl Runner<'_> {
     /// Whether another machine has just used the directory. This one may have another repository
     /// there, and never win a claim.
     fn should_compare(&self, it: &BackupRepository) -> bool {
-        let is_recent = !it.failing && it.age_s.is_some_and(|age_s| age_s < COMPARE_S);
-        let is_scheduled_directory = it.every_s.is_some() && !it.name.starts_with("s3://");
-        is_recent && is_scheduled_directory && it.machine.as_deref() != Some(self.machine)
+        is_just_used_directory(it) && it.machine.as_deref() != Some(self.machine)
     }
 
     /// Returns the repository's name.
@@ -198,7 +263,8 @@ impl Runner<'_> {
         repository: &BackupRepository,
     ) -> Result<Option<RunResult>, BackupError> {
         let name = repository.name.as_str();
-        let directory = self.repository_options(Location::Directory(name.into()), None);
+        let directory =
+            repository_options(Location::Directory(name.into()), None, self.api, self.idle_timeout);
         let is_absent = !name.starts_with("s3://")
             && matches!(Repository::unlocked(&directory)?.exists().await, Ok(false));
         // Not every machine has the directory. Only the one that had it last reports its absence.
@@ -244,36 +310,20 @@ impl Runner<'_> {
     ) -> Result<BackupOptions, BackupError> {
         let settings = Settings::read(self.api, name).await?;
         let settings = settings.ok_or(BackupError::ScheduleSettings)?;
-        let location = match &settings.s3 {
-            Some(Bucket { url, access }) => {
-                let parsed = url.strip_prefix("s3://").and_then(|it| S3Location::parse(it).ok());
-                let parsed = parsed.ok_or(BackupError::ScheduleSettings)?;
-                Location::S3(parsed.with_access(access.clone()))
-            }
-            None => Location::Directory(PathBuf::from(name)),
-        };
-        let decode =
-            |key: &String| EncryptionKey::decode(key.as_bytes(), Path::new("its schedule"));
-        let key = settings.encryption_key.as_ref().map(decode).transpose()?;
-        let repository = self.repository_options(location, key);
-        let retention = Retention { interval_s, ..settings.retention };
-        let rate_mb_s = settings.rate_mb_s;
-        Ok(BackupOptions { repository, retention, rate_mb_s, accepts_new_repository: false })
+        let mut options = settings.options(name, self.api, self.idle_timeout)?;
+        options.retention.interval_s = interval_s;
+        Ok(options)
     }
+}
 
-    fn repository_options(
-        &self,
-        location: Location,
-        key: Option<EncryptionKey>,
-    ) -> RepositoryOptions {
-        RepositoryOptions {
-            location,
-            key: key.map(Arc::new),
-            patience: self.api.wait_max,
-            idle_timeout: self.idle_timeout,
-            console: self.api.console,
-        }
-    }
+fn repository_options(
+    location: Location,
+    key: Option<EncryptionKey>,
+    api: &Api,
+    idle_timeout: Duration,
+) -> RepositoryOptions {
+    let (key, patience, console) = (key.map(Arc::new), api.wait_max, api.console);
+    RepositoryOptions { location, key, patience, idle_timeout, console }
 }
 
 #[cfg(test)]

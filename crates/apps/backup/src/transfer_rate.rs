@@ -44,6 +44,9 @@ impl TransferRate {
     }
 }
 
+/// A backup's maximum read rate unless another is given, in MiB per second.
+pub const RATE_MB_S_DEFAULT: f64 = 32.0;
+
 /// Parses a rate on the command line.
 pub fn parse_rate(text: &str) -> Result<f64, &'static str> {
     let rate = text.parse::<f64>().ok().filter(|rate| rate.is_finite() && *rate >= 0.0);

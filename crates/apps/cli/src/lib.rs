@@ -24,12 +24,13 @@ mod transfer;
 
 pub use account::client_check;
 pub use account::login::{invitation, prompt};
+pub use admin::backup::schedule as schedules;
 pub use admin::cluster::ClusterCommand;
 pub use admin::lifecycle::{NodeAction, token as join_tokens};
 pub use admin::notify::NotifyArgs;
 pub use admin::status::StatusArgs;
 pub use admin::verify_state::VerifyStateArgs;
-pub use admin::{ineffective, recover, restart};
+pub use admin::{ineffective, notify, recover, restart};
 pub use client_command::ClientCommand;
 pub use operator_command::OperatorCommand;
 pub use process::{build, runtime};

@@ -26,12 +26,12 @@ pub use backup::{
 };
 pub use check::{Check, Finding, Severity};
 pub use cluster::{
-    Backlog, CatchUp, Cluster, ClusterResponse, LastBackup, Moves, Moving, Node, Router, Shard,
-    Task, TenantCount, TenantShard, Versions, build_name, split_build_name,
+    Backlog, CatchUp, Cluster, ClusterResponse, LastBackup, MissingSchedule, Moves, Moving, Node,
+    Router, Shard, Task, TenantCount, TenantShard, Versions, build_name, split_build_name,
 };
 pub use growth::{
     ClusterChanges, ClusterPlan, ClusterSettings, Growth, MovePhase, MoveReason, PlanStep,
-    PlannedNode, StepKind, TenantMove, TenantMoveResponse,
+    PlannedNode, ShardSize, StepKind, TenantMove, TenantMoveResponse,
 };
 pub use load::{LoadResponse, TenantRates};
 pub use nodes::{

@@ -24,6 +24,8 @@ impl Config {
         lookup: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Self, ConfigError> {
         Ok(Self {
+            backup: self.backup,
+            notify: self.notify,
             own_address: self.own_address,
             key_dir: self.key_dir,
             cluster: apply(lookup, "CLUSTER", ClusterConfig::KEYS, self.cluster)?,

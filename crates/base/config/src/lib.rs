@@ -31,8 +31,8 @@ use std::path::{Path, PathBuf};
 pub use error::ConfigError;
 use ranch_platform::text_file;
 pub use sections::{
-    ClusterConfig, EmbeddingsConfig, LimitsConfig, LogConfig, LogFormat, LogLevel, NodeConfig,
-    OauthConfig, PlacementConfig, RouterConfig, StorageConfig, TlsConfig,
+    BackupConfig, ClusterConfig, EmbeddingsConfig, LimitsConfig, LogConfig, LogFormat, LogLevel,
+    NodeConfig, NotifyConfig, OauthConfig, PlacementConfig, RouterConfig, StorageConfig, TlsConfig,
 };
 use serde::{Deserialize, Serialize};
 pub use shared::SharedSettings;
@@ -63,6 +63,12 @@ pub struct Config {
     /// `[[node]]`: the nodes of the ranch. Defaults to three nodes on this machine.
     #[serde(rename = "node")]
     pub nodes: Vec<NodeConfig>,
+    /// `[[backup]]`: all backup schedules; `None` leaves them to commands.
+    #[serde(skip_serializing)]
+    pub backup: Option<Vec<BackupConfig>>,
+    /// `[notify]`: the webhook; `None` leaves it to commands.
+    #[serde(skip_serializing)]
+    pub notify: Option<NotifyConfig>,
     /// Set if the loaded file describes only this machine, whose node is then the first.
     #[serde(skip)]
     pub own_address: Option<own_address::OwnAddress>,
@@ -92,6 +98,10 @@ pub const SECTIONS: [(&str, &[&str]); 10] = [
     ("node", NodeConfig::KEYS),
 ];
 
+/// Sections that describe the cluster's state instead of a process. No variable overrides them.
+pub const DECLARED_SECTIONS: [(&str, &[&str]); 2] =
+    [("backup", BackupConfig::KEYS), ("notify", NotifyConfig::KEYS)];
+
 impl Default for Config {
     fn default() -> Self {
         Self {
@@ -105,6 +115,8 @@ impl Default for Config {
             tls: TlsConfig::default(),
             log: LogConfig::default(),
             nodes: (1..=3).map(NodeConfig::local).collect(),
+            backup: None,
+            notify: None,
             own_address: None,
             key_dir: PathBuf::new(),
         }

@@ -8,6 +8,8 @@ use crate::{Config, LimitsConfig};
 
 /// Smallest limit of a process, in MiB. A router needs this much for the largest scroll.
 pub const MEMORY_MB_MIN: u64 = 256;
+/// The variable by which `ranch up` tells its processes how many share its control group.
+pub const SHARES_VARIABLE: &str = "RANCH_UP_PROCESSES";
 /// Limit of a process if the memory of the machine is unknown, in bytes.
 const UNKNOWN_MACHINE_BYTES: u64 = 1 << 30;
 /// Maximum memory of a router unless `memory_mb` is set, in bytes. Routers have no caches.
@@ -116,15 +118,28 @@ impl NodeMemory {
     }
 }
 
-/// The memory limit of this process in bytes: `[limits] memory_mb`, or else the limit of its
-/// control group, or else a quarter of the machine's memory.
+/// The memory limit of this process in bytes: `[limits] memory_mb`, or else its share of its
+/// control group's limit, or else a quarter of the machine's memory.
 pub fn process_bytes(limits: &LimitsConfig) -> u64 {
     if limits.memory_mb > 0 {
         return limits.memory_mb << 20;
     }
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| proc_bytes(&text, "MemTotal:"));
-    derive(cgroup::memory_limit(std::process::id()), machine)
+    let shares = std::env::var(SHARES_VARIABLE).ok();
+    derive(group_share(std::process::id(), shares.as_deref(), machine), machine)
+}
+
+/// The bytes that a process may use in its control group, if that has a limit. `shares` is the
+/// process's value of [`SHARES_VARIABLE`].
+pub fn group_share(pid: u32, shares: Option<&str>, machine: Option<u64>) -> Option<u64> {
+    divide(cgroup::memory_limit(pid)?, shares, machine)
+}
+
+fn divide(limit: u64, shares: Option<&str>, machine: Option<u64>) -> Option<u64> {
+    let shares = shares.and_then(|count| count.parse().ok()).unwrap_or(1).max(1);
+    // Version 1 of control groups shows a huge number if there is no limit.
+    machine.is_none_or(|machine| limit < machine).then_some(limit / shares)
 }
 
 /// The part of the limit that a router may use, in bytes.
@@ -141,8 +156,6 @@ fn node_bytes(limits: &LimitsConfig, has_router: bool) -> u64 {
 }
 
 fn derive(cgroup: Option<u64>, machine: Option<u64>) -> u64 {
-    // Version 1 of control groups shows a huge number if there is no limit.
-    let cgroup = cgroup.filter(|limit| machine.is_none_or(|machine| *limit < machine));
     let bytes = cgroup.or(machine.map(|machine| machine / PROCESSES_PER_MACHINE));
     bytes.unwrap_or(UNKNOWN_MACHINE_BYTES).max(MEMORY_MB_MIN << 20)
 }
@@ -162,7 +175,10 @@ mod tests {
     fn the_default_follows_the_control_group_or_the_machine() {
         assert_eq!(derive(Some(1 << 30), Some(16 << 30)), 1 << 30);
         assert_eq!(derive(None, Some(16 << 30)), 4 << 30);
-        assert_eq!(derive(Some(1 << 62), Some(16 << 30)), 4 << 30);
+        assert_eq!(divide(1 << 62, None, Some(16 << 30)), None);
+        assert_eq!(divide(32 << 30, Some("4"), Some(16 << 30)), None);
+        let shared = [None, Some("4"), Some("0"), Some("x")].map(|it| divide(8 << 30, it, None));
+        assert_eq!(shared, [8, 2, 8, 8].map(|gib| Some(gib << 30)));
         assert_eq!(derive(Some(1 << 20), None), MEMORY_MB_MIN << 20);
         assert_eq!(derive(None, None), UNKNOWN_MACHINE_BYTES);
     }

@@ -2,6 +2,7 @@
 //! and default.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -161,8 +162,8 @@ section! {
     /// `[limits]`: limits on clients.
     LimitsConfig {
         /// Maximum memory of each node and router, in MiB; at least 256. With 0, the limit is that
-        /// of the process's control group, or else a quarter of the machine's memory, and a router
-        /// uses at most 512 MiB of it.
+        /// of the process's control group, which the processes of `ranch up` share equally, or else
+        /// a quarter of the machine's memory. A router then uses at most 512 MiB.
         memory_mb: u64 = 0,
         /// Maximum size of a text, and of a file that is sent in one request, in bytes; at most
         /// 64 MiB. Larger ones are refused with 413.
@@ -321,5 +322,51 @@ impl NodeConfig {
     /// Address on which the node listens for other nodes and routers.
     pub fn bind_addr(&self) -> &str {
         self.bind.as_deref().unwrap_or(&self.addr)
+    }
+}
+
+section! {
+    /// `[[backup]]`: a backup schedule, which `ranch deploy` and `ranch up` store in the cluster.
+    /// If the file has any, they end all other schedules. Files are relative to `ranch.toml`.
+    BackupConfig {
+        /// The repository: an absolute directory on the machines, or `s3://BUCKET/PREFIX`.
+        to: String = String::new(),
+        /// Interval between two backups, such as `1m`, `1h` or `1d`.
+        every: String = String::new(),
+        /// Number of newest backups to keep. Without any `keep` setting, a schedule keeps its
+        /// retention. A new one keeps the newest 60 backups, 24 hourly, 30 daily and 12 monthly.
+        keep: Option<NonZeroU32> = None,
+        /// Number of hours whose last backup is kept.
+        keep_hourly: Option<NonZeroU32> = None,
+        /// Number of days (UTC) whose last backup is kept.
+        keep_daily: Option<NonZeroU32> = None,
+        /// Number of months whose last backup is kept.
+        keep_monthly: Option<NonZeroU32> = None,
+        /// Whether no backup is ever removed.
+        keep_all: bool = false,
+        /// Maximum read rate in MiB per second, or 0 for none. By default 32.
+        rate_mb_s: Option<u32> = None,
+        /// File with the encryption key, from `ranch backup --new-key`.
+        encryption_key_file: Option<PathBuf> = None,
+        /// For object storage: a file with lines such as `AWS_ACCESS_KEY_ID=…`, which replace the
+        /// `AWS_…` variables.
+        credentials_file: Option<PathBuf> = None,
+    }
+}
+
+section! {
+    /// `[notify]`: the webhook, which `ranch deploy` and `ranch up` store in the cluster. Files are
+    /// relative to `ranch.toml`.
+    NotifyConfig {
+        /// File with the URL to send problems to.
+        webhook_file: PathBuf = PathBuf::new(),
+        /// Message format: `json`, `ntfy` or `slack`. By default, the URL decides.
+        format: Option<String> = None,
+        /// Time for which a problem must last before it is sent. By default `5m`.
+        hold: Option<String> = None,
+        /// Whether all warnings are sent, not only urgent ones such as a nearly full disk.
+        warnings: bool = false,
+        /// File with a URL to request every 15 s while the cluster works.
+        heartbeat_file: Option<PathBuf> = None,
     }
 }

@@ -26,7 +26,7 @@ fn the_shipped_file_has_the_default_values() {
 
 #[test]
 fn the_shipped_file_mentions_every_key() {
-    for (section, keys) in SECTIONS {
+    for (section, keys) in SECTIONS.into_iter().chain(DECLARED_SECTIONS) {
         assert!(SHIPPED.contains(&unknown::heading(section)), "{section}");
         for key in keys {
             let mentions = |line: &str| {
@@ -165,6 +165,19 @@ fn embedded_routers_of_different_machines_may_listen_on_the_same_local_address()
         assert!(!is_valid(["127.0.0.1", "127.0.0.2"], listen), "{listen}");
     }
     assert!(!is_valid(["a.example", "b.example"], "a.example:1337"));
+}
+
+#[test]
+fn only_nodes_on_different_machines_may_have_the_same_data_directory() {
+    let is_valid = |hosts: [&str; 2]| {
+        let node = |id: usize| {
+            let addr = format!("{}:710{id}", hosts[id - 1]);
+            format!("[[node]]\nid = {id}\nname = 'n{id}'\naddr = '{addr}'\ndata_dir = '/srv/d'\n")
+        };
+        Config::parse(&(node(1) + &node(2))).is_ok()
+    };
+    assert!(is_valid(["a.example", "b.example"]) && is_valid(["10.0.0.1", "[fd00::1]"]));
+    assert!(!is_valid(["a.example", "A.example"]) && !is_valid(["127.0.0.1", "localhost"]));
 }
 
 #[test]

@@ -3,15 +3,19 @@
 
 use toml::de::{DeTable, DeValue};
 
-use super::SECTIONS;
 use super::compat::REMOVED_KEYS;
 use super::error::{ConfigError, Location};
+use super::{DECLARED_SECTIONS, SECTIONS};
+
+fn sections() -> impl Iterator<Item = &'static (&'static str, &'static [&'static str])> {
+    SECTIONS.iter().chain(&DECLARED_SECTIONS)
+}
 
 /// Returns an error for the first unknown section or key, or if `text` is not TOML.
 pub(super) fn check(text: &str) -> Result<(), ConfigError> {
     let table = DeTable::parse(text).map_err(|error| ConfigError::from_toml(text, &error))?;
     for (name, value) in table.get_ref() {
-        let known = SECTIONS.iter().find(|(section, _)| section == name.get_ref());
+        let known = sections().find(|(section, _)| section == name.get_ref());
         let Some((section, keys)) = known else {
             let location = Location::at(text, Some(name.span().start));
             return Err(unknown_section(location, name.get_ref()));
@@ -43,15 +47,16 @@ fn tables_of<'a, 'i>(value: &'a DeValue<'i>) -> Vec<&'a DeTable<'i>> {
 
 /// The heading of a section in the file.
 pub(super) fn heading(section: &str) -> String {
-    if section == "node" { "[[node]]".to_owned() } else { format!("[{section}]") }
+    let is_list = matches!(section, "node" | "backup");
+    if is_list { format!("[[{section}]]") } else { format!("[{section}]") }
 }
 
 fn unknown_section(location: Location, name: &str) -> ConfigError {
-    let section_of_key = SECTIONS.iter().find(|(_, keys)| keys.contains(&name));
+    let section_of_key = sections().find(|(_, keys)| keys.contains(&name));
     let remedy = if let Some((section, _)) = section_of_key {
         format!("`{name}` is a key of {}", heading(section))
     } else {
-        let nearest = nearest(name, SECTIONS.iter().map(|(section, _)| *section));
+        let nearest = nearest(name, sections().map(|(section, _)| *section));
         format!("did you mean {}?", heading(nearest))
     };
     ConfigError::Unknown { location, subject: format!("section `{name}`"), remedy }
@@ -63,7 +68,7 @@ fn unknown_key(
     keys: &[&'static str],
     name: &str,
 ) -> ConfigError {
-    let section_of_key = SECTIONS.iter().find(|(_, others)| others.contains(&name));
+    let section_of_key = sections().find(|(_, others)| others.contains(&name));
     let remedy = if REMOVED_KEYS.contains(&(section, name)) {
         "this setting no longer exists, so remove this line".to_owned()
     } else if let Some((other, _)) = section_of_key {

@@ -34,6 +34,8 @@ pub enum Trust {
     Pinned(PathBuf),
     /// By the CA with this id in the router's own chain, which is then stored in `found`.
     CaId { id: CertificateId, found: Arc<OnceLock<Certificate>> },
+    /// Not at all, like a probe of Kubernetes. Only for health checks, which send no key.
+    Anyone,
 }
 
 impl Trust {
@@ -42,7 +44,7 @@ impl Trust {
         let provider = provider();
         let algorithms = provider.signature_verification_algorithms;
         let verifier: Arc<dyn ServerCertVerifier> = match self {
-            Self::Pinned(_) | Self::CaId { .. } => {
+            Self::Pinned(_) | Self::CaId { .. } | Self::Anyone => {
                 Arc::new(PinnedKey { trust: self.clone(), algorithms })
             }
             Self::System | Self::Ca(_) | Self::Pem { .. } => {
@@ -67,7 +69,7 @@ impl Trust {
                 let parsed = certificates(Path::new(name), text.as_bytes());
                 Some(parsed.map_err(|error| ca_error(self, error))?)
             }
-            Self::System | Self::Pinned(_) | Self::CaId { .. } => None,
+            Self::System | Self::Pinned(_) | Self::CaId { .. } | Self::Anyone => None,
         };
         if let Some(given) = given {
             for ca in given {
@@ -92,6 +94,7 @@ impl fmt::Display for Trust {
             Self::Ca(path) | Self::Pinned(path) => path.display().fmt(f),
             Self::Pem { name, .. } => f.write_str(name),
             Self::CaId { id, .. } => write!(f, "the CA {id}"),
+            Self::Anyone => f.write_str("any certificate"),
         }
     }
 }
@@ -106,7 +109,7 @@ fn read(path: &Path) -> Result<Vec<Certificate>, ClientError> {
     certificates(path, &text).map_err(|error| ca_error(&trust(), error))
 }
 
-/// Verifies for [`Trust::Pinned`] and [`Trust::CaId`].
+/// Verifies for [`Trust::Pinned`], [`Trust::CaId`] and [`Trust::Anyone`].
 #[derive(Debug)]
 struct PinnedKey {
     trust: Trust,
@@ -150,6 +153,7 @@ impl ServerCertVerifier for PinnedKey {
                     return Ok(ServerCertVerified::assertion());
                 }
             }
+            Trust::Anyone => return Ok(ServerCertVerified::assertion()),
             Trust::System | Trust::Ca(_) | Trust::Pem { .. } => {}
         }
         Err(CertificateError::UnknownIssuer.into())

@@ -9,13 +9,17 @@ struct LimitFile {
     /// Version 1 has a hierarchy for each controller.
     controller: &'static str,
     name_v1: &'static str,
-    name_v2: &'static str,
+    names_v2: &'static [&'static str],
 }
 
-const MEMORY: LimitFile =
-    LimitFile { controller: "memory", name_v1: "memory.limit_in_bytes", name_v2: "memory.max" };
+/// Above `memory.high`, the kernel stalls a process, so that a node appears dead.
+const MEMORY: LimitFile = LimitFile {
+    controller: "memory",
+    name_v1: "memory.limit_in_bytes",
+    names_v2: &["memory.max", "memory.high"],
+};
 const THREADS: LimitFile =
-    LimitFile { controller: "pids", name_v1: "pids.max", name_v2: "pids.max" };
+    LimitFile { controller: "pids", name_v1: "pids.max", names_v2: &["pids.max"] };
 
 /// The smallest memory limit of a process's control group and its ancestors, in bytes.
 pub fn memory_limit(pid: u32) -> Option<u64> {
@@ -37,13 +41,14 @@ impl LimitFile {
     fn smallest(self, root: &Path, groups: &str) -> Option<u64> {
         let limits = groups.lines().filter_map(|line| {
             let (controller, group) = line.split_once(':')?.1.split_once(":/")?;
-            let (root, file) = match controller {
-                "" => (root.to_owned(), self.name_v2),
-                _ if controller == self.controller => (root.join(controller), self.name_v1),
+            let (root, files) = match controller {
+                "" => (root.to_owned(), self.names_v2),
+                _ if controller == self.controller => (root.join(controller), &[self.name_v1][..]),
                 _ => return None,
             };
             let limit = |group: &Path| -> Option<u64> {
-                fs::read_to_string(root.join(group).join(file)).ok()?.trim().parse().ok()
+                let read = |file| fs::read_to_string(root.join(group).join(file)).ok();
+                files.iter().filter_map(|file| read(file)?.trim().parse().ok()).min()
             };
             Path::new(group).ancestors().filter_map(limit).min()
         });
@@ -67,6 +72,8 @@ mod tests {
         assert_eq!(MEMORY.smallest(root.path(), "0::/a/b\n"), None);
         write("a/memory.max", "700\n");
         assert_eq!(MEMORY.smallest(root.path(), "0::/a/b\n"), Some(700));
+        write("a/b/memory.high", "600\n");
+        assert_eq!(MEMORY.smallest(root.path(), "0::/a/b\n"), Some(600));
         write("memory/memory.limit_in_bytes", "900\n");
         write("pids/docker/pids.max", "80\n");
         let groups = "5:cpu:/a\n4:memory:/docker/1\n3:pids:/docker/1\n";

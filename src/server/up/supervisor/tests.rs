@@ -10,6 +10,7 @@ fn shell(dir: &Path, name: &str, script: &str) -> ChildSpec {
         program: "/bin/sh".into(),
         args: vec!["-c".to_owned(), script.to_owned()],
         threads: 1,
+        processes: 1,
         admin_key: None,
         log: dir.join(format!("{name}.log")),
         listener: None,

@@ -2,19 +2,18 @@
 
 mod repository;
 mod restore;
-mod schedule;
+pub mod schedule;
 
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, value_parser};
 use ranch_api::admin::BackupTrigger;
 use ranch_backup::{
-    Api, BackupError, BackupOptions, BackupSummary, EncryptionKey, Location, NodeDisks,
-    PruneResult, RepositoryOptions, Retention, RunResult, VerifiedBackup, parse_rate,
+    Api, BackupError, BackupOptions, BackupSummary, EVERY_S_MAX, EncryptionKey, Location,
+    PruneResult, RATE_MB_S_DEFAULT, RepositoryOptions, Retention, RunResult, VerifiedBackup,
+    parse_rate,
 };
-use ranch_config::is_loopback;
 use ranch_connection::options::{AdminArgs, DeadlineArgs};
-use ranch_http_client::is_loopback_url;
 use ranch_platform::plural::{counted, counted_as};
 use ranch_terminal::{duration, notice, text};
 use serde_json::json;
@@ -24,12 +23,10 @@ pub use restore::{RestoreArgs, restore};
 use crate::error::{CliError, CommandError};
 use crate::output::{self, human_bytes};
 use crate::process::platform;
-use repository::{CONSOLE, RepositoryArgs, location};
+use repository::{RepositoryArgs, location};
 
 impl CommandError for BackupError {}
 
-/// Maximum seconds between two scheduled backups: a year.
-const EVERY_S_MAX: u64 = 365 * 86_400;
 /// Arguments that apply to a repository on the command line.
 const OWN_REPOSITORY: [&str; 7] =
     ["dir", "new_key", "list", "prune", "every", "retention", "encryption_key_file"];
@@ -83,11 +80,11 @@ pub struct BackupArgs {
     /// Never remove a schedule's backups.
     #[arg(long, requires = "every", conflicts_with = "retention")]
     keep_all: bool,
-    /// Remove the schedule and the health of a repository that `ranch status` lists. Its backups
-    /// stay.
+    /// Remove the schedule and the health of a repository that `ranch status` lists, or decline a
+    /// schedule that a restore has left out. The backups stay.
     #[arg(long, value_name = "NAME", conflicts_with_all = OWN_REPOSITORY, conflicts_with = "due")]
     forget: Option<String>,
-    /// Take the scheduled backups that are due. ranch-backup-due.timer runs this every minute.
+    /// Take the scheduled backups that are due. ranch-backup-due.timer and `ranch up` run this.
     #[arg(long, conflicts_with_all = OWN_REPOSITORY)]
     due: bool,
     /// This machine's name in schedules [default: its host name].
@@ -107,7 +104,7 @@ pub struct BackupArgs {
     keep_monthly: Option<u32>,
     /// Maximum read rate in MB (2^20 bytes) per second. The command then also yields to other
     /// processes on its machine; 0 turns both off.
-    #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_rate)]
+    #[arg(long, value_name = "MB", default_value_t = RATE_MB_S_DEFAULT, value_parser = parse_rate)]
     rate_mb_s: f64,
     #[command(flatten)]
     repository: RepositoryArgs,
@@ -170,16 +167,6 @@ pub async fn backup(args: BackupArgs) -> Result<(), CliError> {
 }
 
 impl BackupArgs {
-    fn api(&self) -> Result<Api, CliError> {
-        let (http, local) = self.admin.http()?;
-        // Nodes on loopback do not belong to a ranch on another machine.
-        let is_local = is_loopback_url(http.base());
-        let nodes = local.config.nodes.iter().filter(|it| is_local || !is_loopback(&it.addr));
-        let mut api = Api::new(http, self.admin.url.deadlines.patience(), CONSOLE);
-        api.node_disks = NodeDisks::find(nodes.map(|it| it.data_dir.as_path()));
-        Ok(api)
-    }
-
     fn options(&self, location: &Location) -> Result<BackupOptions, BackupError> {
         let repository = self.repository.options(location.clone(), self.admin.url.deadlines)?;
         let retention = Retention {
@@ -198,7 +185,7 @@ async fn take(args: &BackupArgs, location: &Location) -> Result<(), CliError> {
     // Every release's ranch-backup.service has this variable, and passes it as the repository.
     let is_timer = std::env::var_os("BACKUP_TO").is_some();
     let trigger = is_timer.then_some(BackupTrigger::Timer);
-    let api = args.api().map(|api| api.for_repository(&location.name(), trigger));
+    let api = schedule::api(&args.admin).map(|api| api.for_repository(&location.name(), trigger));
     let options = args.options(location);
     if let (Ok(api), Err(error)) = (&api, &options) {
         ranch_backup::report_failure(api, error).await;

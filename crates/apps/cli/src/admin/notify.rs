@@ -69,8 +69,7 @@ pub async fn run(args: NotifyArgs) -> Result<(), CliError> {
             warnings: args.warnings,
             heartbeat_url: args.heartbeat.as_ref().map(read_url).transpose()?,
         };
-        let what = "setting up notifications".to_owned();
-        Call::new(Method::PUT, PATH.to_owned(), what).with_json(&settings)
+        set_call(&settings)
     } else if args.test {
         Call::post(format!("{PATH}/test"), "testing notifications")
     } else if args.off {
@@ -88,6 +87,12 @@ pub async fn run(args: NotifyArgs) -> Result<(), CliError> {
     }
     let has_tested = args.test || args.webhook.is_some();
     output::report(&status, &describe(&status, has_tested))
+}
+
+/// The request that tests a webhook, and then stores it.
+pub fn set_call(settings: &NotificationSettings) -> Call {
+    let what = "setting up notifications".to_owned();
+    Call::new(Method::PUT, PATH.to_owned(), what).with_json(settings)
 }
 
 fn read_url(argument: &Secret) -> Result<String, CliError> {

@@ -100,6 +100,10 @@ checks! {
         "disk_full",
         "free space on that disk, add a node, or run `ranch tenant erase ID FOLDER --yes`",
     );
+    DISK_HUNG = blocking(
+        "disk_hung",
+        "look for errors with `dmesg` on that machine, and repair its disk or storage network",
+    );
     DISK_SHARE_USED = problem(
         "disk_share_used",
         "add disk space or a node, or run `ranch tenant erase ID FOLDER --yes`",
@@ -261,6 +265,11 @@ checks! {
         "backup_overdue",
         "schedule backups to a disk that no node uses, or to object storage: `ranch backup DIR \
          --every 1h`",
+    );
+    SCHEDULE_MISSING = warning(
+        "schedule_missing",
+        "set it again with `ranch deploy FILE` or `ranch backup DIR --every PERIOD`, or decline it \
+         with `ranch backup --forget NAME`",
     );
     BACKUP_UNENCRYPTED = warning(
         "backup_unencrypted",

@@ -371,6 +371,19 @@ pub struct LastBackup {
     /// Each repository's schedule and health.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repositories: Vec<BackupRepository>,
+    /// The schedules that a restore has left out, until each is set or forgotten.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_schedules: Vec<MissingSchedule>,
+}
+
+/// A schedule of the cluster whose backup was restored. It takes the place of the schedule's secret
+/// setting, so setting or forgetting the schedule also removes it.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct MissingSchedule {
+    /// The repository's name.
+    pub repository: String,
+    /// Seconds between two backups.
+    pub every_s: u32,
 }
 
 impl Cluster {

@@ -12,6 +12,7 @@ use ranch_proto::schema::{
 use ranch_proto::{Directory, hex};
 
 use super::BYTES;
+use crate::cluster::backup::missing_schedules;
 use crate::describe::{NUMBER, Parameter, STRING, query};
 use crate::forwarding::{ApiError, Call};
 use crate::front::admin::tenants::audit;
@@ -60,15 +61,14 @@ fn is_backed_up(directory: &Directory, record: &Record) -> bool {
     }
 }
 
-/// The schedules' names and intervals, so that a restore can say what it leaves out.
+/// The schedules' names and intervals, so that a restore can say what it leaves out. Those that an
+/// earlier restore has left out count too.
 fn schedules(directory: &Directory) -> Option<Record> {
-    let scheduled = directory.backup.as_ref()?.repositories.iter().filter(|it| it.interval_s > 0);
-    let outline = |it: &RepositoryRecord| RepositoryRecord {
-        name: it.name.clone(),
-        interval_s: it.interval_s,
-        ..<_>::default()
-    };
-    let backup = BackupRecord { repositories: scheduled.map(outline).collect(), ..<_>::default() };
+    let known = directory.backup.iter().flat_map(|it| &it.repositories);
+    let scheduled = known.filter(|it| it.interval_s > 0).map(|it| (it.name.clone(), it.interval_s));
+    let all = scheduled.chain(missing_schedules(directory).map(|it| (it.repository, it.every_s)));
+    let outline = |(name, interval_s)| RepositoryRecord { name, interval_s, ..<_>::default() };
+    let backup = BackupRecord { repositories: all.map(outline).collect(), ..<_>::default() };
     let has_any = !backup.repositories.is_empty();
     has_any.then_some(Record { entity: Some(Entity::Backup(backup)), removed: false })
 }

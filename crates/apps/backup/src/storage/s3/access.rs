@@ -37,7 +37,11 @@ pub fn environment(name: &str) -> Option<String> {
 impl S3Location {
     /// The URL, with the server if that is not Amazon's. Two servers can have equal buckets.
     pub(crate) fn name(&self) -> String {
-        let mut endpoints = ENDPOINTS.into_iter().filter_map(environment);
+        let variable = |name| match &self.access {
+            Some(access) => access.variables.get(name).cloned(),
+            None => environment(name),
+        };
+        let mut endpoints = ENDPOINTS.into_iter().filter_map(variable);
         let endpoint = endpoints.find(|url| !url.trim().is_empty());
         let server = endpoint.and_then(|url| {
             let uri: Uri = url.trim().parse().ok()?;
@@ -49,7 +53,16 @@ impl S3Location {
 
     /// This process's access, for other machines. Fails unless its credentials are permanent.
     pub(crate) fn own_access(&self) -> Result<S3Access, BackupError> {
-        self.access_from(environment)
+        self.access.as_deref().cloned().map_or_else(|| self.access_from(environment), Ok)
+    }
+
+    /// The same bucket, with these `AWS_…` variables instead of this process's.
+    pub fn with_variables(
+        self,
+        lookup: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, BackupError> {
+        let access = self.access_from(lookup)?;
+        Ok(self.with_access(access))
     }
 
     fn access_from(

@@ -31,7 +31,10 @@ impl S3 {
     pub(super) async fn put_lock(&self, key: &str, bytes: Bytes) -> Result<(), BackupError> {
         let response = self.write(self.patience, key, &bytes, false).await?;
         let response = self.successful("write", key, response)?;
-        if self.has_key || is_encrypted(&response) {
+        if self.has_key
+            || is_encrypted(&response)
+            || always_encrypts(self.bucket.base_url().domain())
+        {
             self.encryption.get_or_init(|| Encryption::Given);
         } else if self.encryption.get().is_none()
             && self.try_encryption(key, &bytes, false).await.is_none()
@@ -89,6 +92,12 @@ impl S3 {
 pub fn put_headers(only_if_absent: bool, asks_to_encrypt: bool) -> Vec<(&'static str, String)> {
     let condition = only_if_absent.then(|| ("if-none-match", "*".to_owned()));
     condition.into_iter().chain(asks_to_encrypt.then(|| (HEADER, "AES256".to_owned()))).collect()
+}
+
+/// Cloudflare R2 encrypts every object, but does not implement the header. Only the host name
+/// identifies it, because any other server may be behind Cloudflare's proxy.
+fn always_encrypts(host: Option<&str>) -> bool {
+    host.is_some_and(|host| host.trim_end_matches('.').ends_with(".r2.cloudflarestorage.com"))
 }
 
 fn is_encrypted(response: &Response) -> bool {

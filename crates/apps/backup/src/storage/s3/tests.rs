@@ -295,3 +295,20 @@ async fn an_error_does_not_repeat_the_credentials() {
     let text = s3.describe(&denied, "read");
     assert!(text.contains("No such key: [hidden] [hidden]"), "{text}");
 }
+
+#[tokio::test]
+async fn a_bucket_at_cloudflare_counts_as_encrypted_without_the_header() {
+    for (host, is_encrypted) in [
+        ("a.r2.cloudflarestorage.com", true),
+        ("A.eu.R2.cloudflarestorage.com:443", true),
+        ("a.r2.cloudflarestorage.com.example.org", false),
+        ("minio.example.org", false),
+    ] {
+        let mut s3 = client(&[ok(""), failure(501, "NotImplemented")], 0).await;
+        // Only signatures use this address. Requests still go to the server on loopback.
+        let endpoint = format!("https://{host}").parse().unwrap();
+        s3.bucket = Bucket::new(endpoint, rusty_s3::UrlStyle::Path, "barn", "auto").unwrap();
+        s3.put_lock("locks/a", Bytes::new()).await.unwrap();
+        assert_eq!(s3.is_unencrypted(), !is_encrypted, "{host}");
+    }
+}
