@@ -12,3 +12,5 @@ mod cli;
 mod server;
 
 pub use cli::main;
+#[cfg(feature = "server")]
+pub use server::deploy::parts as deploy;

@@ -5,7 +5,7 @@ mod addresses;
 mod certs;
 mod copies;
 mod debug;
-mod deploy;
+pub mod deploy;
 mod doctor;
 mod join;
 mod kept_port;

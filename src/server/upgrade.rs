@@ -205,7 +205,8 @@ pub async fn run(args: UpgradeArgs) -> Result<(), CliError> {
         return output::report(&plan, "dry run: nothing was changed");
     }
     let cluster_version = status.cluster_version;
-    let rollout = Rollout { rolling, binary: &binary, nodes: &nodes, cluster_version };
+    let rollout =
+        Rollout { rolling, binary: &binary, nodes: &nodes, cluster_version, verdict: None };
     let raises_version = binary.versions.formats.max > cluster_version;
     let holds = raises_version && args.hold;
     match method {

@@ -213,7 +213,8 @@ fn mistakes_leave_the_cluster_serving() {
         // Only a start shows that the port is in use.
         edit("s/:1337/:22/");
         with_a_client(machines, "desk", || {
-            assert_fails(machines, "desk", DEPLOY, "stopped after 0 of 3");
+            let command = format!("{DEPLOY} --accept-lost-address");
+            assert_fails(machines, "desk", &command, "stopped after 0 of 3");
         });
         edit("");
         output_of(
@@ -232,6 +233,114 @@ fn mistakes_leave_the_cluster_serving() {
         output_of(machines, "desk", "cp ~/ranch.toml /run/machines/ranch3/etc/ranch/ranch.toml");
         output_of(machines, "ranch3", "touch -d yesterday /etc/ranch/ranch.toml");
         refuses(machines, "", "no node was stopped");
+    });
+}
+
+/// R30.
+#[test]
+fn harm_needs_a_confirmation_and_every_router_is_checked() {
+    after_the_guide(|machines, edit| {
+        edit("/^.router/,/^listen/d");
+        let plan = deploy(machines, "--dry-run");
+        assert!(plan.contains(r#"[router] listen: "0.0.0.0:1337" -> "127.0.0.1:1337""#), "{plan}");
+        assert!(plan.contains("https://10.77.0.12:1337 -> http://127.0.0.1:1337"), "{plan}");
+        assert!(plan.contains(" % of ") && plan.contains("tolerance: 1 node"), "{plan}");
+        refuses(machines, "", "pass --accept-lost-address");
+        edit("s/north/nroth/");
+        refuses(machines, "", "its cluster is named north: correct [cluster] name");
+        edit("");
+        refuses(machines, "--remove ranch9", "ranch9: it has never been a member");
+        edit("s/id = /id = 1/; s/ranch1/ranch4/; s/0.11:/0.14:/; /^data_dir/q");
+        refuses(machines, "--remove ranch1,ranch2,ranch3", "first deploy a file with the old and");
+
+        // The new port works on each machine, but not from the others.
+        edit("s/:1337/:8443/");
+        for machine in ["ranch1", "ranch2", "ranch3"] {
+            output_of(machines, machine, "ip rule add to 10.77.0.0/24 dport 8443 prohibit");
+        }
+        let command = format!("{DEPLOY} --accept-lost-address");
+        assert_fails(machines, "desk", &command, "does not serve at https://10.77.0.11:8443");
+
+        // That machine has its old file back. The file also beats a command's override.
+        edit("");
+        assert_finished(machines, &[1, 2, 3], "64");
+        output_of(machines, "ranch1", "ranch cluster set --replace-dead-after off");
+        assert!(deploy(machines, "").contains("replace_dead_after_s stays 0"));
+        edit(r"$a [placement]\nreplace_dead_after_s = 600");
+        assert!(deploy(machines, "").contains("replace_dead_after_s: 0 (set by a command) -> 600"));
+        assert_eq!(json(machines, "ranch1", "ranch status --json")["healing"]["delay_s"], 600);
+    });
+}
+
+/// Starts a deployment that holds its leases, and hangs in its survey until `/tmp/go` exists.
+const HANG: &str = r#"cd; rm -f /tmp/hangs /tmp/go
+cat > /tmp/slow-ssh <<'END'
+script=$(cat)
+case $script in *"STEP='deploy_survey'"*)
+  touch /tmp/hangs; until [ -e /tmp/go ]; do sleep 0.1; done
+esac
+printf '%s\n' "$script" | ssh "$@"
+END
+setsid ranch deploy ranch.toml --ssh 'sh /tmp/slow-ssh {host}' > /tmp/first 2>&1 &
+echo $! > /tmp/pid
+until [ -e /tmp/hangs ]; do sleep 0.1; done"#;
+
+#[test]
+fn a_dead_machine_is_skipped_and_deployments_exclude_each_other() {
+    with_bare_servers(&[], |machines| {
+        // All machines have the same directory.
+        let write = |servers: &[u32], settings: &str| {
+            write_file(machines, servers, settings);
+            output_of(machines, "desk", "sed -i 's|ranch/ranch.|ranch/node|' ~/ranch.toml");
+        };
+        output_of(machines, "desk", INSTALL);
+        write(&[1, 2, 3], "");
+        assert!(deploy(machines, "").contains("found a NEW, EMPTY cluster"));
+
+        output_of(machines, "desk", HANG);
+        refuses(machines, "", "another deployment is changing ranch1");
+        // It now seems to have lost its network. Its leases expire, and it cannot go on afterwards.
+        output_of(machines, "desk", "kill -STOP $(cat /tmp/pid)");
+        assert!(deploy(machines, "").contains("is healthy, with 3 nodes"));
+        let resume = "touch /tmp/go; kill -CONT $(cat /tmp/pid)
+          until grep -q 'another deployment' /tmp/first; do sleep 0.1; done";
+        output_of(machines, "desk", resume);
+
+        output_of(machines, "ranch3", "systemctl stop ranch-node ranch-router");
+        let ssh = "--ssh 'ssh -p $([ {} = ranch3 ] && echo 23 || echo 22) {host}'";
+        write(&[1, 2, 3], "[storage]\nlog_keep_mb = 48");
+        refuses(machines, ssh, "add --skip ranch3");
+        refuses(machines, &format!("{ssh} --skip ranch3"), "cannot spare another one");
+        write(&[1, 2, 3, 4], "");
+        assert!(deploy(machines, &format!("{ssh} --skip ranch3")).contains("has 4 nodes"));
+        assert!(deploy(machines, "").contains("is healthy, with 4 nodes"));
+        assert_finished(machines, &[1, 2, 3, 4], "64");
+    });
+}
+
+#[test]
+fn a_corrected_file_reaches_routers_that_cannot_start() {
+    with_bare_servers(&[], |machines| {
+        output_of(machines, "desk", INSTALL);
+        let certificate = "cd /etc; openssl req -x509 -newkey ec -nodes -subj /CN=ranch \
+            -pkeyopt ec_paramgen_curve:P-256 -config /dev/null -keyout site.key -out site.crt";
+        for machine in ["ranch1", "ranch2", "ranch3"] {
+            output_of(machines, machine, certificate);
+        }
+        write_file(machines, &[1, 2, 3], "");
+        let keys = r"/^listen/a tls_cert = '/etc/site.crt'\ntls_key = '/etc/site.key'";
+        output_of(machines, "desk", &format!("sed -i \"{keys}\" ~/ranch.toml"));
+        assert_fails(machines, "desk", &format!("{DEPLOY} --wait-s 10"), "is not healthy");
+        write_file(machines, &[1, 2, 3], "");
+        deploy(machines, "");
+        assert_finished(machines, &[1, 2, 3], "64");
+
+        // A stopped machine that fails with a new file gets its old one back.
+        output_of(machines, "ranch3", "systemctl stop ranch-node ranch-router");
+        output_of(machines, "desk", "sed -i s/:1337/:22/ ~/ranch.toml");
+        let command = format!("{DEPLOY} --accept-lost-address --wait-s 10");
+        assert_fails(machines, "desk", &command, "ranch3: returning to its previous file");
+        output_of(machines, "ranch3", "grep :1337 /etc/ranch/ranch.toml");
     });
 }
 

@@ -1,32 +1,36 @@
-//! The machines of a deployment: what they have, and the cluster as their `ranch` shows it.
+//! The real machines of a deployment, which it reaches over SSH.
 //!
 //! Administrative commands run on a machine. So the operator's computer needs neither an admin key
 //! nor a route to a router.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use ranch_api::admin::{Cluster, ClusterResponse, Node, NodeResponse};
+use ranch_api::admin::{Cluster, Node, NodeResponse};
 use ranch_cli::error::CliError;
-use ranch_cli::restart::Admin;
-use ranch_config::{Config, NodeConfig};
+use ranch_cli::restart::{Admin, Rolling};
+use ranch_cli::{output, prompt};
+use ranch_config::NodeConfig;
 use ranch_machines::ssh::{Ssh, SshError};
 use ranch_terminal::{notice, text};
 
 use super::DeployError;
+use super::plan::Wanted;
+use super::plan::endpoint::Endpoint;
+use super::sequence::{Machines, Step, for_all};
+use super::survey::{Facts, Machine, Survey, has_leader, parse_status, target};
 use crate::server::upgrade::binary::Binary;
 use crate::server::upgrade::remote::{Remote, STEP_TIMEOUT, without_pid};
+use crate::server::upgrade::rollout::{Rollout, Verdict};
 
-/// Maximum number of machines that work concurrently.
-const CONCURRENCY: usize = 8;
 /// Maximum time for the first login, in which ssh may ask about the host's key.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time for an administrative command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(75);
+/// Maximum time to stop a machine's services.
+const DISABLE_TIMEOUT: Duration = Duration::from_mins(2);
 
 macro_rules! units {
     ($($path:literal: $file:literal,)+) => {
@@ -46,91 +50,24 @@ const UNITS: &[(&str, &str)] = &units! {
     "lib/tmpfiles.d/ranch.conf": "ranch.tmpfiles.conf",
 };
 
-/// The output of a step, in which each line begins with the name of a fact.
-#[derive(Debug, Default)]
-pub struct Facts(BTreeMap<String, String>);
-
-impl Facts {
-    pub fn parse(printed: &str) -> Self {
-        let mut facts = BTreeMap::<String, String>::new();
-        for line in printed.lines() {
-            let (name, text) = line.split_once(' ').unwrap_or((line, ""));
-            let _ = writeln!(facts.entry(name.to_owned()).or_default(), "{text}");
-        }
-        Self(facts)
-    }
-
-    pub fn has(&self, name: &str) -> bool {
-        self.0.contains_key(name)
-    }
-
-    /// The text of a fact; empty if it is missing.
-    pub fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", |text| text.trim())
-    }
-}
-
-/// A listed node, and what `deploy_survey` has found on its machine.
-#[derive(Debug)]
-pub struct Machine {
-    pub node: NodeConfig,
-    pub facts: Facts,
-}
-
-impl Machine {
-    /// The node as ssh needs it, with the process id at the time of the survey.
-    pub fn target(&self) -> Node {
-        Node { pid: self.facts.get("pid").parse().ok(), ..target(&self.node) }
-    }
-
-    /// Whether its data directory belongs to a cluster.
-    pub fn is_member(&self) -> bool {
-        self.facts.has("cluster")
-    }
-
-    pub fn installed(&self) -> Option<Config> {
-        Config::parse(self.facts.get("config")).ok().filter(|_| self.facts.has("config"))
-    }
-
-    /// Its own file, in which only the other nodes are those of `config`.
-    pub fn with_nodes_of(&self, config: &Config) -> Option<String> {
-        let mut nodes = self.installed()?.nodes;
-        nodes.retain(|it| it.id == self.node.id);
-        nodes.extend(config.nodes.iter().filter(|it| it.id != self.node.id).cloned());
-        let mut file: toml::Table = self.facts.get("config").parse().ok()?;
-        file.insert("node".to_owned(), toml::Value::try_from(nodes).ok()?);
-        toml::to_string(&file).ok()
-    }
-
-    pub fn status(&self) -> Option<Cluster> {
-        parse_status(self.facts.get("status"))
-    }
-
-    /// A node with an embedded router needs no other.
-    pub fn units(&self) -> &'static str {
-        if self.node.listen.is_some() { "ranch-node" } else { "ranch-node ranch-router" }
-    }
-}
-
-pub fn target(node: &NodeConfig) -> Node {
-    Node { id: node.id, name: node.name.clone(), addr: node.addr.clone(), ..Node::default() }
-}
-
-fn parse_status(json: &str) -> Option<Cluster> {
-    let cluster = serde_json::from_str::<ClusterResponse>(json).ok()?.cluster;
-    cluster.name.is_some().then_some(cluster)
-}
-
-/// Runs a task for each item concurrently, and returns the results in order.
-pub async fn for_all<I, T>(
-    items: impl IntoIterator<Item = I>,
-    task: impl AsyncFn(I) -> Result<T, CliError>,
-) -> Result<Vec<T>, CliError> {
-    stream::iter(items).map(|item| task(item)).buffered(CONCURRENCY).try_collect().await
+/// What a command brings to each machine.
+#[derive(Clone, Copy)]
+pub struct Supplies<'a> {
+    pub wanted: &'a Wanted,
+    /// The file that the machines get.
+    pub text: &'a str,
+    pub binary: &'a Binary,
+    /// The output of `cksum` for the binary.
+    pub checksum: &'a str,
+    /// The owner of its leases; empty in a dry run, which takes none.
+    pub owner: &'a str,
+    pub wait_s: u64,
 }
 
 pub struct Fleet<'a> {
-    pub config: &'a Config,
+    supplies: Supplies<'a>,
+    /// The nodes that are not skipped.
+    pub nodes: Vec<&'a NodeConfig>,
     pub ssh: Ssh,
     pub remote: Remote<'a>,
     /// The index of the machine that runs the next administrative command.
@@ -138,15 +75,23 @@ pub struct Fleet<'a> {
 }
 
 impl<'a> Fleet<'a> {
-    pub fn new(config: &'a Config, text: &str, ssh: Ssh, binary: &'a Binary, wait_s: u64) -> Self {
-        let mut script = format!("config() {{ printf %s {}; }}\n", text::quoted(text));
-        script += "each_unit() {\n";
+    pub fn new(supplies: Supplies<'a>, ssh: Ssh) -> Self {
+        let (file, owner) = (text::quoted(supplies.text), text::quoted(supplies.owner));
+        let mut script =
+            format!("OWNER={owner}\nconfig() {{ printf %s {file}; }}\neach_unit() {{\n");
         for (path, text) in UNITS {
             let _ = writeln!(script, "$1 {path} {}", text::quoted(text));
         }
         script += concat!("}\n", include_str!("deploy.sh"));
-        let remote = Remote::new(ssh.clone(), binary, wait_s).with_deployment(script);
-        Self { config, ssh, remote, asked: Cell::new(0) }
+        let remote =
+            Remote::new(ssh.clone(), supplies.binary, supplies.wait_s).with_deployment(script);
+        Self {
+            supplies,
+            nodes: supplies.wanted.nodes().collect(),
+            ssh,
+            remote,
+            asked: Cell::new(0),
+        }
     }
 
     /// Logs in to a machine without retries, because its address may be wrong.
@@ -155,44 +100,57 @@ impl<'a> Fleet<'a> {
         Ok(Facts::parse(&printed))
     }
 
-    pub async fn survey(&self, checksum: &str) -> Result<Vec<Machine>, CliError> {
-        for_all(&self.config.nodes, async |node: &NodeConfig| {
-            let mut machine = Machine { node: node.clone(), facts: Facts::default() };
-            machine.facts = self.step(&machine, "deploy_survey", &[("CHECKSUM", checksum)]).await?;
-            Ok(machine)
-        })
-        .await
+    /// The variables with which a step finds a node's files.
+    fn places(&self, node: &'a NodeConfig) -> [(&'static str, &'a str); 2] {
+        // The paths come from a TOML file, so they are text.
+        let identity_dir = self.supplies.wanted.config.tls.identity_dir.as_deref();
+        [
+            ("DATA_DIR", node.data_dir.to_str().unwrap_or_default()),
+            ("IDENTITY_DIR", identity_dir.and_then(|it| it.to_str()).unwrap_or_default()),
+        ]
     }
 
-    pub async fn step(
+    async fn run(
         &self,
-        machine: &Machine,
+        node: &NodeConfig,
         step: &str,
         variables: &[(&str, &str)],
     ) -> Result<Facts, CliError> {
-        let identity_dir = self.config.tls.identity_dir.clone().unwrap_or_default();
-        let common = [
-            ("DATA_DIR", &*machine.node.data_dir.to_string_lossy()),
-            ("IDENTITY_DIR", &identity_dir.to_string_lossy()),
-        ];
-        let (node, all) = (without_pid(&machine.target()), [variables, &common].concat());
-        Ok(Facts::parse(&self.remote.step(&node, step, &all, STEP_TIMEOUT).await?))
+        let all = [variables, &self.places(node)].concat();
+        Ok(Facts::parse(&self.remote.step(&target(node), step, &all, STEP_TIMEOUT).await?))
     }
 
-    /// Copies the binary to a machine and checks it there, without changing what it runs.
-    pub async fn stage(&self, machine: &Machine) -> Result<(), CliError> {
+    async fn stage(&self, machine: &Machine) -> Result<(), CliError> {
         let node = machine.target();
         self.remote.step(&node, "prepare", &[], STEP_TIMEOUT).await?;
         if !machine.facts.has("has_binary") {
             self.remote.upload(&node).await?;
         }
-        let data_dir = machine.node.data_dir.to_string_lossy();
-        let variables = [("DATA_DIR", &*data_dir), ("NODE_UNIT", "ranch-node")];
+        let units = [("NODE_UNIT", "ranch-node"), ("UNITS", machine.units())];
+        let variables = [units, self.places(&machine.node)].concat();
         let facts = Facts::parse(&self.remote.inspect(&node, "deploy_inspect", &variables).await?);
         for finding in facts.get("findings").lines().filter(|line| !line.is_empty()) {
             notice(&format!("{}: {finding}", node.name));
         }
         Ok(())
+    }
+
+    /// Runs a step that prints the facts `output` and `errors`. Without output, it has failed.
+    async fn output_of(
+        &self,
+        node: &NodeConfig,
+        step: &str,
+        variables: &[(&str, &str)],
+    ) -> Result<String, CliError> {
+        let (all, node) = ([variables, &self.places(node)].concat(), target(node));
+        let facts = Facts::parse(&self.remote.step_once(&node, step, &all, COMMAND_TIMEOUT).await?);
+        if facts.get("output").is_empty() {
+            // Notices about retries precede the error.
+            let last = facts.get("errors").rsplit("\nranch: ").next().unwrap_or_default();
+            let reason = last.trim_start_matches("ranch: ").to_owned();
+            return Err(DeployError::Refused { name: node.name, reason }.into());
+        }
+        Ok(facts.get("output").to_owned())
     }
 
     /// Runs `ranch` on one machine, and returns its output unless that is empty.
@@ -202,55 +160,128 @@ impl<'a> Fleet<'a> {
         command: &str,
         argument: &str,
     ) -> Result<String, CliError> {
-        let (node, variables) = (target(node), [("COMMAND", command), ("ARGUMENT", argument)]);
-        let printed = self.remote.step_once(&node, "deploy_ask", &variables, COMMAND_TIMEOUT);
-        let facts = Facts::parse(&printed.await?);
-        if facts.get("output").is_empty() {
-            let reason = facts.get("errors").trim_start_matches("ranch: ").to_owned();
-            return Err(DeployError::Refused { name: node.name, reason }.into());
-        }
-        Ok(facts.get("output").to_owned())
+        self.output_of(node, "deploy_ask", &[("COMMAND", command), ("ARGUMENT", argument)]).await
     }
 
     /// Runs `ranch` on the first machine where it gives a usable result. Any may be restarting.
-    pub async fn ask<T>(
+    async fn ask_any<T>(
         &self,
         command: &str,
         argument: &str,
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<T, CliError> {
-        let (nodes, mut first_error) = (&self.config.nodes, None);
-        for _ in nodes {
-            let node = &nodes[self.asked.get()];
+        let mut first_error = None;
+        for _ in &self.nodes {
+            let node = self.nodes[self.asked.get()];
             match self.ask_at(node, command, argument).await.map(|it| parse(&it)) {
                 Ok(Some(result)) => return Ok(result),
                 Ok(None) => {}
                 Err(error) => first_error = first_error.or(Some(error)),
             }
-            self.asked.set((self.asked.get() + 1) % nodes.len());
+            self.asked.set((self.asked.get() + 1) % self.nodes.len());
         }
         Err(first_error.unwrap_or_else(|| DeployError::NoLeader.into()))
     }
 
-    pub async fn status_at(&self, node: &NodeConfig) -> Result<Cluster, CliError> {
-        let status = parse_status(&self.ask_at(node, "status --json", "").await?);
-        Ok(status.filter(has_leader).ok_or(DeployError::NoLeader)?)
+    /// Sends a request about the backup schedules or the webhook.
+    pub async fn ask_declared(&self, node: &NodeConfig, request: &str) -> Result<String, CliError> {
+        let (node, variables) = (target(node), [("REQUEST", request)]);
+        Ok(self.remote.step_once(&node, "deploy_declared", &variables, COMMAND_TIMEOUT).await?)
     }
 }
 
-/// Whether the cluster metadata can change. A router that is cut off sees no leader.
-pub fn has_leader(cluster: &Cluster) -> bool {
-    cluster.meta.as_ref().is_some_and(|meta| meta.leader.is_some())
+impl Machines for Fleet<'_> {
+    async fn survey(&self) -> Result<Survey, CliError> {
+        let variables = [("CHECKSUM", self.supplies.checksum)];
+        let machines = for_all(&self.nodes, async |node| {
+            Ok(Machine::new((*node).clone(), self.run(node, "deploy_survey", &variables).await?))
+        });
+        let mut survey = Survey { machines: machines.await?, ..Survey::default() };
+        let led = survey.machines.iter().filter(|it| it.status.as_ref().is_some_and(has_leader));
+        let led: Vec<_> = led.map(|it| &it.node).collect();
+        if let Some(node) = led.first() {
+            // Without the sizes, the cluster's own check still protects the disks.
+            let sizes = self.ask_at(node, "cluster plan --json", "").await;
+            survey.sizes = sizes.ok().and_then(|json| serde_json::from_str(&json).ok());
+            let ask = async |node: &NodeConfig, it: &str| self.ask_declared(node, it).await;
+            survey.declared = self.supplies.wanted.declared.survey(&led, &ask).await;
+        }
+        Ok(survey)
+    }
+
+    async fn step(&self, machine: &Machine, step: Step<'_>) -> Result<(), CliError> {
+        let (name, variable) = match step {
+            Step::Stage => return self.stage(machine).await,
+            Step::CleanUp => {
+                self.remote.clean_up(&machine.target()).await;
+                return Ok(());
+            }
+            Step::Start { secret } => ("deploy_start", Some(("JOIN_SECRET", secret))),
+            Step::RepairRouter => ("deploy_repair_router", None),
+            Step::GoBack => ("deploy_go_back", None),
+            Step::Rewrite(text) => ("deploy_rewrite", text.map(|it| ("TEXT", it))),
+            Step::ForgetSecret => ("deploy_forget_secret", None),
+            Step::ReleaseDrain => ("deploy_release_drain", None),
+        };
+        let variables: Vec<_> = variable.into_iter().chain([("UNITS", machine.units())]).collect();
+        self.run(&machine.node, name, &variables).await.map(drop)
+    }
+
+    async fn status(&self, at: Option<&Machine>) -> Result<Cluster, CliError> {
+        let Some(machine) = at else { return self.ask_status(false).await };
+        let status = parse_status(&self.ask_at(&machine.node, "status --json", "").await?);
+        Ok(status.filter(has_leader).ok_or(DeployError::NoLeader)?)
+    }
+
+    async fn ask(&self, command: &str, argument: &str) -> Result<String, CliError> {
+        self.ask_any(command, argument, |it| Some(it.to_owned())).await
+    }
+
+    async fn probe(&self, from: &Machine, at: &Endpoint) -> Result<(), CliError> {
+        let variables =
+            [("URL", &*at.url), ("HAS_OUR_CA", if at.has_our_ca() { "yes" } else { "" })];
+        self.output_of(&from.node, "deploy_probe", &variables).await.map(drop)
+    }
+
+    async fn restart(&self, machines: &[&Machine], verdict: &Verdict<'_>) -> Result<(), CliError> {
+        let Supplies { wanted, binary, wait_s, .. } = self.supplies;
+        let status = self.ask_status(true).await?;
+        let (is_single, cluster_version) = (status.nodes.len() == 1, status.cluster_version);
+        let rolling = Rolling { admin: self, wait_s, skipped: &wanted.skipped, is_single };
+        let place = |node: &Node| machines.iter().position(|it| it.node.id == node.id);
+        let mut nodes = rolling.plan(&|node| place(node).is_some()).await?;
+        nodes.sort_by_key(|it| (it.state == "up" && it.duty != "draining").then(|| place(it)));
+        for node in &mut nodes {
+            node.addr = place(node).map_or_default(|at| machines[at].node.addr.clone());
+        }
+        let verdict = Some(verdict);
+        let rollout = Rollout { rolling, binary, nodes: &nodes, cluster_version, verdict };
+        Box::pin(rollout.run_jobs(&self.remote, &[])).await
+    }
+
+    async fn disable(&self, node: &Node) {
+        let node = without_pid(node);
+        let ended = self.remote.step_once(&node, "deploy_disable", &[], DISABLE_TIMEOUT).await;
+        ended.err().inspect(|error| notice(&error.to_string()));
+    }
+
+    fn say(&self, text: &str) -> Result<(), CliError> {
+        output::line(text)
+    }
+
+    async fn confirm(&self, question: &str) -> bool {
+        prompt::confirm(question).await
+    }
 }
 
 impl Admin for Fleet<'_> {
     fn ask_status(&self, _: bool) -> LocalBoxFuture<'_, Result<Cluster, CliError>> {
         Box::pin(async move {
             let led = |json: &str| parse_status(json).filter(has_leader);
-            match self.ask("status --json", "", led).await {
+            match self.ask_any("status --json", "", led).await {
                 Ok(cluster) => Ok(cluster),
                 // Without a leader, the status still says which node is down.
-                Err(_) => self.ask("status --json", "", parse_status).await,
+                Err(_) => self.ask_any("status --json", "", parse_status).await,
             }
         })
     }
@@ -262,7 +293,7 @@ impl Admin for Fleet<'_> {
     ) -> LocalBoxFuture<'a, Result<NodeResponse, CliError>> {
         Box::pin(async move {
             let command = format!("node {action} --json");
-            self.ask(&command, name, |json| serde_json::from_str(json).ok()).await
+            self.ask_any(&command, name, |json| serde_json::from_str(json).ok()).await
         })
     }
 }

@@ -217,8 +217,9 @@ undrain() {
 
 case $1 in
     rewind) rewind; exit ;;
-    # A machine whose node does not serve has nothing to return to.
+    # For a machine that does not serve, the command decides whether it gets its files back.
     install) install_new && exit; echo "$error" >&2; exit 1 ;;
+    restore) replace_files saved && exit; echo "$error" >&2; exit 1 ;;
 esac
 reason=$(cat reason 2>/dev/null)
 "$TASK"

@@ -1,5 +1,6 @@
 //! Carries out a planned upgrade, one machine at a time.
 
+use futures_util::future::LocalBoxFuture;
 use ranch_api::admin::Node;
 use ranch_cli::error::CliError;
 use ranch_cli::output;
@@ -13,16 +14,21 @@ use super::binary::Binary;
 use super::remote::{Outcome, Remote};
 use super::restarter::Restarter;
 
-pub struct Rollout<'a> {
+/// Decides whether a restarted machine keeps what it has got.
+pub type Verdict<'a> = dyn Fn(&Node) -> LocalBoxFuture<'a, Result<(), CliError>> + 'a;
+
+pub struct Rollout<'a, 'v> {
     pub rolling: Rolling<'a>,
     pub binary: &'a Binary,
     /// In the order of their restarts.
     pub nodes: &'a [Node],
     /// The cluster version before the upgrade.
     pub cluster_version: u32,
+    /// A further check of each machine that has run its job.
+    pub verdict: Option<&'a Verdict<'v>>,
 }
 
-impl Rollout<'_> {
+impl Rollout<'_, '_> {
     /// Restarts nodes whose machines already have the binary.
     pub async fn restart_all(&self, restarter: &mut Restarter) -> Result<(), CliError> {
         for (done, Node { name, .. }) in self.nodes.iter().enumerate() {
@@ -116,8 +122,15 @@ impl Rollout<'_> {
         if !matches!(outcome, Outcome::Upgraded) {
             return Ok(outcome);
         }
-        let back = self.rolling.await_return(machine, "it is rolled back").await;
-        match back.and_then(|back| self.check_build(done, back)) {
+        let back = async {
+            let back = self.rolling.await_return(machine, "it is rolled back").await?;
+            let back = self.check_build(done, back)?;
+            if let Some(verdict) = self.verdict {
+                verdict(machine).await?;
+            }
+            Ok::<_, CliError>(back)
+        };
+        match back.await {
             Ok(back) => return self.report(done, &back).map(|()| outcome),
             Err(error) => notice(&error.to_string()),
         }

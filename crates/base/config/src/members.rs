@@ -194,13 +194,16 @@ impl Config {
     /// Where clients reach the router on a node's machine, if it issues its own certificate.
     pub fn router_url_at(&self, node: &NodeConfig) -> Option<String> {
         self.automatic_https_dir()?;
+        let addr = self.router_addr_at(node);
+        (!is_loopback(&addr) || is_loopback(&node.addr)).then(|| format!("https://{addr}"))
+    }
+
+    /// The `host:port` of the router on a node's machine. It may be on loopback.
+    pub fn router_addr_at(&self, node: &NodeConfig) -> String {
         let listen = node.listen.as_ref().unwrap_or(&self.router.listen);
-        match host_and_port(listen)? {
-            ("0.0.0.0" | "::", port) => {
-                Some(format!("https://{}:{port}", node.addr.rsplit_once(':')?.0))
-            }
-            _ if is_loopback(listen) && !is_loopback(&node.addr) => None,
-            _ => Some(format!("https://{listen}")),
+        match (host_and_port(listen), node.addr.rsplit_once(':')) {
+            (Some(("0.0.0.0" | "::", port)), Some((host, _))) => format!("{host}:{port}"),
+            _ => listen.clone(),
         }
     }
 }

@@ -322,11 +322,16 @@ fn nodes(nodes: &[NodeConfig]) -> Result<(), ConfigError> {
     }
     unique(nodes.iter().map(|node| (key_of(node, "id"), node.id)))?;
     unique(nodes.iter().map(|node| (key_of(node, "name"), node.name.clone())))?;
-    unique(
-        nodes
-            .iter()
-            .map(|node| (key_of(node, "data_dir"), node.data_dir.to_string_lossy().into_owned())),
-    )
+    unique(nodes.iter().map(|node| (key_of(node, "data_dir"), data_dir_on_machine(node))))
+}
+
+/// Adds the host of a node to its directory, because each machine has its own file system.
+fn data_dir_on_machine(node: &NodeConfig) -> String {
+    let dir = node.data_dir.display();
+    match host_and_port(&node.addr).filter(|_| !is_loopback(&node.addr)) {
+        Some((host, _)) => format!("{dir} on {}", host.to_ascii_lowercase()),
+        None => dir.to_string(),
+    }
 }
 
 /// The addresses at which a node is reached and listens, with the names of their configuration

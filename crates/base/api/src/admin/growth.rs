@@ -138,6 +138,15 @@ pub struct ClusterPlan {
     pub balance_tenants: bool,
     pub steps: Vec<PlanStep>,
     pub nodes: Vec<PlannedNode>,
+    /// The disk space that one replica of each shard takes, with its log.
+    #[serde(default)]
+    pub shards: Vec<ShardSize>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+pub struct ShardSize {
+    pub id: u32,
+    pub bytes: u64,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
@@ -177,4 +186,7 @@ pub struct PlannedNode {
     /// Free disk space above the reserve; null if the node does not respond.
     #[schema(required)]
     pub free_bytes: Option<u64>,
+    /// The disk space for its replicas, used or free; null if the node does not respond.
+    #[schema(required)]
+    pub capacity_bytes: Option<u64>,
 }

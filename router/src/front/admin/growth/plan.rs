@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use http::StatusCode;
-use ranch_api::admin::{ClusterPlan, PlanStep, PlannedNode, StepKind};
+use ranch_api::admin::{ClusterPlan, PlanStep, PlannedNode, ShardSize, StepKind};
 use ranch_placement::{
     Separation, Survey, WORK_UNIT_US, available_nodes, goals, replan, settle, tenants_to_grow,
     tenants_to_move_home,
@@ -88,15 +88,18 @@ fn plan(directory: &Directory, survey: &Survey, separations: Vec<Separation>) ->
         );
         tenant_step(tenant.id, (tenant.shard, to), tenant.bytes, reason)
     }));
+    let space = survey.space(directory);
+    let shards = space.shards.iter().map(|it| ShardSize { id: it.shard, bytes: it.bytes });
     let nodes = directory.nodes.iter().map(|(id, node)| PlannedNode {
         id: id.0,
         name: node.name.clone(),
         bytes: explainer.totals(*id).bytes,
         planned_bytes: after.get(id).map_or(0, |totals| totals.bytes),
         free_bytes: survey.free_bytes(*id),
+        capacity_bytes: space.capacity(*id),
     });
     let balance_tenants = directory.cluster.as_ref().is_some_and(|it| it.balance_tenants);
-    ClusterPlan { balance_tenants, steps, nodes: nodes.collect() }
+    ClusterPlan { balance_tenants, steps, nodes: nodes.collect(), shards: shards.collect() }
 }
 
 fn tenant_step(id: String, (from, to): (GroupId, GroupId), bytes: u64, reason: String) -> PlanStep {
