@@ -7,6 +7,7 @@ import {loadJson} from './load.js';
 const KEY_MIN = 16;
 /** Bytes that are searched at once, and those that the next search repeats. No secret is longer. */
 const [PIECE_BYTES, OVERLAP_BYTES] = [4 << 20, 16 << 10];
+const ENTITIES = new Map(Object.entries({'&quot;': '"', '&lt;': '<', '&gt;': '>'}));
 
 export class Secrets {
 	#rules;
@@ -23,6 +24,12 @@ export class Secrets {
 		return new Secrets(await loadJson('secrets.json'), key);
 	}
 
+	/** Finds only what is certainly a credential of Ranch. */
+	withoutGuesses() {
+		const contents = this.#rules.contents.filter(rule => !rule.guess);
+		return new Secrets({...this.#rules, contents}, this.#key);
+	}
+
 	/** As `inFile`, piece by piece. @param {string} path @param {Blob} file */
 	async inBlob(path, file) {
 		for (let start = 0, lines = 0; start < file.size; start += PIECE_BYTES) {
@@ -37,22 +44,33 @@ export class Secrets {
 	/** Why a file must not be uploaded, or ''. @param {string} path @param {ArrayBuffer} content */
 	inFile(path, content, linesBefore = 0) {
 		const [name, text] = [nameOf(path).toLowerCase(), narrowed(content)];
-		/** @type {(what: string, at: number) => string} */
-		const found = (what, at) =>
+		const texts = [...new Set([text, text.replace(new RegExp(this.#rules.escape, 'g'), decoded)])];
+		/** @type {(what: string, text: string, at: number) => string} */
+		const found = (what, text, at) =>
 			`contains ${what} in line ${linesBefore + text.slice(0, at).split('\n').length}`;
-		const placeholder = new RegExp(this.#rules.placeholder);
 		for (const rule of this.#rules.contents) {
 			if (!name.match(rule.name ?? '') || (rule.except && name.match(rule.except))) continue;
-			for (const match of text.matchAll(new RegExp(inAllEncodings(rule.pattern), 'g'))) {
-				const key = match[1];
-				if (key && placeholder.test(key)) continue;
-				if (!text.match(inAllEncodings(rule.context ?? ''))) break;
-				return found(rule.what, match.index + (key ? match[0].indexOf(key) : 0));
+			for (const reading of rule.context ? [text] : texts) {
+				const at = this.#find(rule, reading);
+				if (at >= 0) return found(rule.what, reading, at);
 			}
 		}
 		const key = this.#key;
-		const isKnown = key.length < KEY_MIN ? key && text.trim() === key : text.includes(key);
-		return isKnown ? found('a key of Ranch', text.indexOf(key)) : '';
+		const known = texts.find(it =>
+			key.length < KEY_MIN ? key && it.trim() === key : it.includes(key)
+		);
+		return known ? found('a key of Ranch', known, known.indexOf(key)) : '';
+	}
+
+	/** The offset of the first secret, or -1. @param {SecretRule} rule @param {string} text */
+	#find(rule, text) {
+		for (const match of text.matchAll(new RegExp(inAllEncodings(rule.pattern), 'g'))) {
+			const key = match[1] ?? match[0];
+			if (rule.unless?.some(name => key.match(this.#rules.placeholders[name] ?? ''))) continue;
+			const hasContext = text.match(inAllEncodings(rule.context ?? ''));
+			return hasContext ? match.index + match[0].indexOf(key) : -1;
+		}
+		return -1;
 	}
 
 	/** What each folder with Ranch's own data is, by its path with a `/`. @param {Upload[]} files */
@@ -81,6 +99,16 @@ export class Secrets {
 /** @param {string} path */
 function nameOf(path) {
 	return path.slice(path.lastIndexOf('/') + 1);
+}
+
+/** The printable character of an escape, `\r` for a line break, or a space. @param {string} text */
+function decoded(text) {
+	const bare = text.replace(/^\\+/, '');
+	const [, hex, decimal] = bare.match(/^(?:[ux%=]|&#x)([\da-fA-F]+);?$|^&#(\d+);$/) ?? [];
+	const code = hex ? parseInt(hex, 16) : Number(decimal);
+	if (/^(?:[nr]$|<.)/.test(bare) || code === 10 || code === 13) return '\r';
+	if (code > 32 && code < 127) return String.fromCharCode(code);
+	return ENTITIES.get(bare) ?? (bare.length === 1 && bare !== 't' ? bare : ' ');
 }
 
 /** Lets a pattern's characters outside ASCII match a `narrowed` text. @param {string} pattern */

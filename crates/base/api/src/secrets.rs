@@ -7,8 +7,12 @@
 //! Patterns match bytes. Characters outside ASCII stand for their UTF-8 and UTF-16, and must not be
 //! in a class. The `\x` escapes repeat such words in the code pages in which Excel saves them:
 //! Shift JIS, GBK, Big5, Windows-1251 and Windows-1256.
+//!
+//! No pattern knows how JSON, URLs, HTML or Markdown escape characters. Instead, a text with
+//! escapes is searched twice: as it is, and decoded.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -31,6 +35,9 @@ pub const BACKUP_KEY_PREFIX: [u8; 5] = [0xba, 0xc4, 0x0b, 0x5e, 0xc7];
 
 /// Bytes at the end of a piece that are searched again with the next one. No secret is longer.
 const OVERLAP_BYTES: usize = 16 << 10;
+/// Printable bytes in a row that the shortest token has. Compressed data has none, and is therefore
+/// not decoded.
+const PRINTABLE_BYTES: usize = 20;
 
 #[expect(clippy::expect_used, reason = "the file is embedded, and the tests below parse it")]
 static RULES: LazyLock<Rules> =
@@ -39,8 +46,10 @@ static RULES: LazyLock<Rules> =
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Rules {
-    /// Matches what documents and templates show instead of a key.
-    placeholder: Pattern,
+    /// Matches what [`decoded`] turns into one character.
+    escape: Pattern,
+    /// Match what documents and templates show instead of a secret.
+    placeholders: BTreeMap<String, Pattern>,
     contents: Vec<Rule>,
     folders: Vec<Marker>,
 }
@@ -49,9 +58,16 @@ struct Rules {
 #[serde(deny_unknown_fields)]
 struct Rule {
     what: String,
-    /// Matches a secret, unless its first group is a placeholder.
+    /// The secret begins with the first group, if there is one, and ends with the match.
     pattern: Pattern,
-    /// Must also match somewhere in the contents.
+    /// Names of placeholders. The match is no secret if one of them matches its first group.
+    #[serde(default)]
+    unless: Vec<String>,
+    /// Whether the match is only a sign, and any part of the contents may be secret.
+    #[serde(default)]
+    whole: bool,
+    /// Must also match somewhere in the contents. Such a rule describes a file format, so it
+    /// ignores the decoded text.
     context: Option<Pattern>,
     /// Limits the rule to files with such a name, in lower case.
     name: Option<Pattern>,
@@ -95,6 +111,15 @@ pub struct Finding {
     pub is_guess: bool,
 }
 
+/// An occurrence of a secret.
+struct Match<'a> {
+    what: &'static str,
+    is_guess: bool,
+    /// All text that precedes it.
+    before: &'a [u8],
+    secret: &'a [u8],
+}
+
 /// Finds secrets by their form. A key that an operator has chosen can have any form, so it is also
 /// found if it is among the known keys.
 #[derive(Clone, Default)]
@@ -135,14 +160,20 @@ impl Secrets {
 
     /// Searches a file, which has this name or path.
     pub fn in_file(&self, name: &str, contents: &[u8]) -> Option<Finding> {
-        let name = name.rsplit(['/', '\\']).next().unwrap_or(name);
-        self.find(Some(&name.to_ascii_lowercase()), contents)
+        first(self.matches(Some(&rule_name(name)), &readings(contents)))
+    }
+
+    /// Searches a file for a secret that its `earlier` version lacks.
+    pub fn in_edit(&self, name: &str, earlier: &[u8], contents: &[u8]) -> Option<Finding> {
+        let (name, earlier, texts) = (rule_name(name), readings(earlier), readings(contents));
+        let old: HashSet<_> = self.matches(Some(&name), &earlier).map(|it| it.secret).collect();
+        first(self.matches(Some(&name), &texts).filter(|it| !old.contains(it.secret)))
     }
 
     /// Searches a text that is not from a file. It may be just a hash, which in a file would count
     /// as the key of backups.
     pub fn in_text(&self, text: &[u8]) -> Option<Finding> {
-        self.find(None, text)
+        first(self.matches(None, &readings(text)))
     }
 
     /// Searches contents that arrive in large pieces: a file with this name, or else a text. Rules
@@ -166,28 +197,88 @@ impl Secrets {
         Ok(None)
     }
 
-    fn find(&self, name: Option<&str>, contents: &[u8]) -> Option<Finding> {
-        let text = narrowed(contents);
-        let search = |skips_guesses: bool| {
-            let applies = |rule: &&Rule| rule.applies_to(name) && !(skips_guesses && rule.guess);
-            let mut rules = RULES.contents.iter().filter(applies);
-            let found = rules.find_map(|rule| Some((rule.what.as_str(), rule.find(&text)?)));
-            found.or_else(|| Some(("a key of Ranch", self.find_known(&text)?)))
-        };
-        let (what, at) = search(self.skips_guesses)?;
-        let line = 1 + memchr::memchr_iter(b'\n', &text[..at]).count();
-        Some(Finding { what, line, is_guess: search(true).is_none() })
+    /// All secrets in the [`readings`] of a file or text, in the order of the rules.
+    fn matches<'a>(
+        &'a self,
+        name: Option<&'a str>,
+        texts: &'a [Cow<'a, [u8]>],
+    ) -> impl Iterator<Item = Match<'a>> {
+        let applies = move |it: &&Rule| it.applies_to(name) && !(self.skips_guesses && it.guess);
+        let by_form = RULES.contents.iter().filter(applies).flat_map(move |rule| {
+            let texts = if rule.context.is_some() { &texts[..1] } else { texts };
+            texts.iter().filter(|text| rule.may_match(text)).flat_map(|text| rule.matches(text))
+        });
+        by_form.chain(texts.iter().flat_map(|text| self.known_keys(text)))
     }
 
-    fn find_known(&self, text: &[u8]) -> Option<usize> {
-        self.known.iter().find_map(|key| {
+    fn known_keys<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = Match<'a>> {
+        self.known.iter().filter_map(move |key| {
+            let secret = key.needle();
             // A short key may be an ordinary word.
-            if key.needle().len() < CHOSEN_KEY_MIN {
-                (text.trim_ascii() == key.needle()).then_some(0)
+            let at = if secret.len() < CHOSEN_KEY_MIN {
+                (text.trim_ascii() == secret).then_some(0)
             } else {
                 key.find(text)
-            }
+            };
+            Some(Match { what: "a key of Ranch", is_guess: false, before: &text[..at?], secret })
         })
+    }
+}
+
+fn first<'a>(mut matches: impl Iterator<Item = Match<'a>>) -> Option<Finding> {
+    let Match { what, is_guess, before, .. } = matches.next()?;
+    let line = 1 + memchr::memchr_iter(b'\n', before).count();
+    Some(Finding { what, line, is_guess: is_guess && matches.all(|it| it.is_guess) })
+}
+
+/// The name of a file, as the rules see it.
+fn rule_name(path: &str) -> String {
+    path.rsplit(['/', '\\']).next().unwrap_or(path).to_ascii_lowercase()
+}
+
+/// The [narrowed] contents and, if they have escapes, their decoded form with the same lines.
+fn readings(contents: &[u8]) -> Vec<Cow<'_, [u8]>> {
+    let text = narrowed(contents);
+    let is_printable = |byte: &&u8| matches!(**byte, b' '..=b'~');
+    let is_in_run = |at: usize| {
+        let before = text[..at].iter().rev().take_while(is_printable);
+        before.chain(text[at..].iter().take_while(is_printable)).nth(PRINTABLE_BYTES - 1).is_some()
+    };
+    if !(0..text.len()).step_by(PRINTABLE_BYTES).any(is_in_run) {
+        return vec![text];
+    }
+    let (mut plain, mut end) = (Vec::new(), 0);
+    for escape in RULES.escape.regex().find_iter(&*text) {
+        plain.extend_from_slice(&text[end..escape.start()]);
+        plain.push(decoded(&text[escape.range()]));
+        end = escape.end();
+    }
+    if end == 0 {
+        return vec![text];
+    }
+    plain.extend_from_slice(&text[end..]);
+    vec![text, plain.into()]
+}
+
+/// The printable character for which an escape stands. All others become a space, except that a
+/// line break becomes `\r`, which does not count as a line.
+fn decoded(escape: &[u8]) -> u8 {
+    let number = |digits, radix| u8::from_str_radix(str::from_utf8(digits).ok()?, radix).ok();
+    let code = match &escape[escape.iter().take_while(|byte| **byte == b'\\').count()..] {
+        [mark] if mark.is_ascii_punctuation() => Some(*mark),
+        [b'n' | b'r'] | [b'<', ..] => Some(b'\n'),
+        [b'u' | b'x' | b'%' | b'=', hex @ ..] | [b'&', b'#', b'x', hex @ .., b';'] => {
+            number(hex, 16)
+        }
+        [b'&', b'#', decimal @ .., b';'] => number(decimal, 10),
+        b"&quot;" => Some(b'"'),
+        b"&lt;" => Some(b'<'),
+        b"&gt;" => Some(b'>'),
+        _ => None,
+    };
+    match code {
+        Some(b'\n' | b'\r') => b'\r',
+        code => code.filter(u8::is_ascii_graphic).unwrap_or(b' '),
     }
 }
 
@@ -209,18 +300,26 @@ impl Rule {
         self.name.as_ref().is_none_or(matches) && !self.except.as_ref().is_some_and(matches)
     }
 
-    /// The offset of the first secret.
-    fn find(&self, text: &[u8]) -> Option<usize> {
-        let pattern = self.pattern.regex();
-        if !pattern.is_match(text)
-            || self.context.as_ref().is_some_and(|it| !it.regex().is_match(text))
-        {
-            return None;
-        }
-        pattern.captures_iter(text).find_map(|found| match found.get_group(1) {
-            Some(key) => (!RULES.placeholder.regex().is_match(&text[key])).then_some(key.start),
-            None => found.get_match().map(|whole| whole.start()),
-        })
+    /// Much faster than [`Self::matches`].
+    fn may_match(&self, text: &[u8]) -> bool {
+        [&self.pattern].into_iter().chain(&self.context).all(|it| it.regex().is_match(text))
+    }
+
+    fn matches<'a>(&'static self, text: &'a [u8]) -> impl Iterator<Item = Match<'a>> {
+        let matches = self.pattern.regex().captures_iter(text).filter_map(move |found| {
+            let all = found.get_match()?.span();
+            let key = found.get_group(1).unwrap_or(all);
+            if self.unless.iter().any(|it| RULES.placeholders[it].regex().is_match(&text[key])) {
+                return None;
+            }
+            // The punctuation after a secret may belong to the text around it.
+            let secret = &text[key.start..all.end];
+            let end = secret.iter().rposition(u8::is_ascii_alphanumeric);
+            let secret = if self.whole { text } else { end.map_or(secret, |it| &secret[..=it]) };
+            let before = &text[..key.start];
+            Some(Match { what: &self.what, is_guess: self.guess, before, secret })
+        });
+        matches.take(if self.whole { 1 } else { usize::MAX })
     }
 }
 
@@ -312,9 +411,12 @@ mod tests {
     fn all_patterns_are_valid() {
         let optional = RULES.contents.iter().flat_map(|it| [&it.context, &it.name, &it.except]);
         let contents = RULES.contents.iter().map(|it| &it.pattern).chain(optional.flatten());
-        for pattern in contents.chain(RULES.folders.iter().map(|it| &it.pattern)) {
+        let folders = RULES.folders.iter().map(|it| &it.pattern);
+        for pattern in contents.chain(folders).chain(RULES.placeholders.values()) {
             assert_eq!(pattern.regex().pattern_len(), 1);
         }
+        let mut names = RULES.contents.iter().flat_map(|it| &it.unless);
+        assert!(names.all(|it| RULES.placeholders.contains_key(it)));
     }
 
     #[test]

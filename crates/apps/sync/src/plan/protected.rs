@@ -1,5 +1,5 @@
-//! Takes the actions out of a plan that would upload a secret, change a file without consent, or
-//! touch a held path.
+//! Takes the actions out of a plan that would upload a new secret, change a file without consent,
+//! or touch a held path.
 //!
 //! A download of a file that exists stays in the plan, because it may only confirm that both sides
 //! are equal. The engine checks it when it has the contents of the scroll.
@@ -23,13 +23,17 @@ impl Input<'_> {
 }
 
 pub fn withhold<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
-    let Plan { actions, blocked } = plan;
+    let Plan { actions, blocked, .. } = plan;
     actions.retain(|path, action| {
         let has_secret = input.protection.secrets.contains_key(*path);
         let check_change = || input.protection.check_place(path);
         let consent = match action {
             _ if input.holds.until(path) == Some(Until::Round) => return false,
-            Action::Upload if has_secret => return false,
+            Action::Upload
+                if input.protection.new_secret(path, &input.trees.get(path)).is_some() =>
+            {
+                return false;
+            }
             // The user still needs the file after deleting a leaked key from the ranch.
             Action::RemoveLocal | Action::SetAside if has_secret => {
                 *action = Action::Forget;
