@@ -16,18 +16,21 @@ use prost::Message as _;
 use crate::api_key::KeyHash;
 use crate::directory::Directory;
 use crate::grant::{at_most, intersect, is_running, valid_key};
+use crate::key_limit::KeyLimit;
 use crate::pattern::{self, FolderOverlap, Pattern};
-use crate::schema::meta_refusal::Code;
-use crate::schema::{KeyRecord, RevokeDescendant, Role, ScopeRule, record::Entity};
+use crate::schema::meta_refusal::{Code, HourlyLimit};
+use crate::schema::{KeyRecord, RevokeDescendant, Role, ScopeRule, TenantRecord, record::Entity};
 use crate::scope::RULES_MAX;
+use crate::versions::Feature;
 
-/// Maximum valid child keys of one tenant.
+/// Default for a tenant's maximum valid child keys.
 pub const KEYS_MAX: usize = 100;
-/// Maximum child keys that one tenant creates within [`WINDOW_MS`].
+/// Default for the maximum child keys that one tenant creates within [`WINDOW_MS`].
 pub const CREATIONS_MAX: usize = 100;
 /// The period over which creations are counted, in milliseconds.
 pub const WINDOW_MS: u64 = 60 * 60_000;
-/// Maximum child key records of one tenant, including revoked and expired keys.
+/// Maximum child key records of one tenant, including revoked and expired keys. A tenant that may
+/// have more valid keys than [`KEYS_MAX`] has as many more records.
 pub const RECORDS_MAX: usize = 1_000;
 /// Maximum ancestors of a child key.
 pub const DEPTH_MAX: usize = 4;
@@ -49,8 +52,9 @@ pub enum ChildKeyError {
     ScopeTooLarge,
     LabelTaken,
     IdTaken,
-    TooMany,
+    TooMany { limit: u32 },
     TooManyRevoked,
+    HourlyLimit { limit: u32, wait_s: u64 },
     TooOften { wait_s: u64 },
     NoDescendant,
 }
@@ -69,7 +73,10 @@ impl From<ChildKeyError> for Code {
             ChildKeyError::ScopeTooLarge => Self::ChildScopeTooLarge(()),
             ChildKeyError::LabelTaken => Self::ChildLabelTaken(()),
             ChildKeyError::IdTaken => Self::ChildIdTaken(()),
-            ChildKeyError::TooMany => Self::ChildTooMany(()),
+            ChildKeyError::TooMany { limit } => Self::ChildKeysMax(limit),
+            ChildKeyError::HourlyLimit { limit, wait_s } => {
+                Self::ChildKeysPerHour(HourlyLimit { limit, wait_s })
+            }
             ChildKeyError::TooManyRevoked => Self::ChildTooManyRevoked(()),
             ChildKeyError::TooOften { wait_s } => Self::ChildTooOften(wait_s),
             ChildKeyError::NoDescendant => Self::ChildNoDescendant(()),
@@ -126,6 +133,8 @@ pub struct Addition<'a> {
     pub obsolete: Vec<&'a KeyRecord>,
     /// The [`forgetting_mark`]s to record, if backups could bring some of these keys back.
     pub marks: BTreeSet<Bytes>,
+    /// The tenant's new record, if some of these keys still count towards its hourly limit.
+    pub tenant: Option<TenantRecord>,
 }
 
 /// Creates a key that allows only what both `request` and its parent allow.
@@ -281,37 +290,35 @@ fn narrow(parent: &KeyRecord, wanted: &ScopeRule, may_write: bool) -> Option<Vec
 ///
 /// Records stay as long as there is room, because the history shows their labels. A revoked key's
 /// record keeps backups from bringing the key back. It goes first if the key has also expired, or
-/// if an ancestor's record has the same effect. Otherwise, a mark replaces the older half.
+/// if an ancestor's record has the same effect. Otherwise, a mark replaces the oldest ones.
 fn make_room(
     directory: &Directory,
     mut key: KeyRecord,
     now_ms: u64,
 ) -> Result<Addition<'_>, ChildKeyError> {
-    let tenant = &key.tenant;
+    let tenant = directory.tenants.get(&key.tenant).ok_or(ChildKeyError::InvalidKey)?;
     // Revoked keys may belong to an earlier tenant with this id.
-    let since_ms = directory.tenants.get(tenant).map_or(0, |tenant| tenant.created_ms);
-    let is_own = |key: &&KeyRecord| !key.revoked || key.created_ms >= since_ms;
-    let keys = directory.all_keys_of(tenant).filter(|key| key.parent.is_some()).filter(is_own);
+    let is_own = |key: &&KeyRecord| !key.revoked || key.created_ms >= tenant.created_ms;
+    let keys = directory.all_keys_of(&tenant.id).filter(|key| key.parent.is_some()).filter(is_own);
     let keys: Vec<_> = keys.collect();
-    if keys.iter().filter(|key| key.is_valid_at(now_ms)).count() >= KEYS_MAX {
-        return Err(ChildKeyError::TooMany);
+    check_limits(tenant, &keys, now_ms)?;
+    if keys.len() < RECORDS_MAX + (KeyLimit::Valid.of(tenant) as usize).saturating_sub(KEYS_MAX) {
+        return Ok(Addition { key, obsolete: Vec::new(), marks: BTreeSet::new(), tenant: None });
     }
-    let is_recent = |key: &KeyRecord| is_running(key.created_ms + WINDOW_MS, WINDOW_MS, now_ms);
-    if let Some(oldest) = keys.iter().rev().filter(|key| is_recent(key)).nth(CREATIONS_MAX - 1) {
-        let wait_s = (oldest.created_ms + WINDOW_MS - now_ms).div_ceil(1_000);
-        return Err(ChildKeyError::TooOften { wait_s });
-    }
-    if keys.len() < RECORDS_MAX {
-        return Ok(Addition { key, obsolete: Vec::new(), marks: BTreeSet::new() });
-    }
+    // Without this feature, only its record counts a key towards the hourly limit.
+    let forgets_recent = directory.allows(Feature::KeyLimits);
     let parents: HashSet<_> = keys.iter().filter_map(|key| key.parent_hash()).collect();
-    let may_go = |key: &&KeyRecord| !is_recent(key) && !parents.contains(&key.hash[..]);
+    let may_go = |key: &&KeyRecord| {
+        (forgets_recent || !is_recent(key.created_ms, now_ms)) && !parents.contains(&key.hash[..])
+    };
     let candidates = keys.iter().copied().filter(may_go);
     let has_ended = |key: &&KeyRecord| {
         key.expires_ms.is_some_and(|end| end <= now_ms)
             || directory.ancestors(key).any(|ancestor| ancestor.revoked)
     };
-    let mut obsolete: Vec<_> = candidates.clone().filter(has_ended).collect();
+    // The latest sessions keep their labels, because an undo is most likely to name them.
+    let ended_max = if forgets_recent { RECORDS_MAX / 2 } else { usize::MAX };
+    let mut obsolete: Vec<_> = candidates.clone().filter(has_ended).take(ended_max).collect();
     let mut marks = BTreeSet::new();
     if obsolete.is_empty() {
         obsolete.extend(candidates.filter(|key| key.revoked).take(RECORDS_MAX / 2));
@@ -324,5 +331,40 @@ fn make_room(
     if obsolete.is_empty() {
         return Err(ChildKeyError::TooManyRevoked);
     }
-    Ok(Addition { key, obsolete, marks })
+    let forgotten_keys_ms = recent_creations(tenant, &obsolete, now_ms);
+    let tenant = (forgotten_keys_ms != tenant.forgotten_keys_ms)
+        .then(|| TenantRecord { forgotten_keys_ms, ..tenant.clone() });
+    Ok(Addition { key, obsolete, marks, tenant })
+}
+
+/// Whether a tenant with these child keys may create another.
+fn check_limits(
+    tenant: &TenantRecord,
+    keys: &[&KeyRecord],
+    now_ms: u64,
+) -> Result<(), ChildKeyError> {
+    let limit = KeyLimit::Valid.of(tenant);
+    if keys.iter().filter(|key| key.is_valid_at(now_ms)).count() >= limit as usize {
+        return Err(ChildKeyError::TooMany { limit });
+    }
+    let limit = KeyLimit::PerHour.of(tenant);
+    match recent_creations(tenant, keys, now_ms).into_iter().nth_back(limit as usize - 1) {
+        Some(oldest_ms) => {
+            let wait_s = (oldest_ms + WINDOW_MS - now_ms).div_ceil(1_000);
+            Err(ChildKeyError::HourlyLimit { limit, wait_s })
+        }
+        None => Ok(()),
+    }
+}
+
+/// When these keys and the tenant's forgotten ones were created within the last hour, in order.
+fn recent_creations(tenant: &TenantRecord, keys: &[&KeyRecord], now_ms: u64) -> Vec<u64> {
+    let all = keys.iter().map(|key| key.created_ms).chain(tenant.forgotten_keys_ms.iter().copied());
+    let mut recent: Vec<_> = all.filter(|&created_ms| is_recent(created_ms, now_ms)).collect();
+    recent.sort_unstable();
+    recent
+}
+
+fn is_recent(created_ms: u64, now_ms: u64) -> bool {
+    is_running(created_ms + WINDOW_MS, WINDOW_MS, now_ms)
 }

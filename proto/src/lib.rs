@@ -23,6 +23,7 @@ pub mod job;
 pub mod join_secret;
 pub mod join_token;
 mod key_error;
+pub mod key_limit;
 pub mod limit;
 pub mod media_type;
 mod meta_refusal;

@@ -12,10 +12,11 @@ use std::fmt;
 use crate::child_key::{DEPTH_MAX, KEYS_MAX, RECORDS_MAX, SCOPE_BYTES_MAX};
 use crate::grant::GRANTS_MAX;
 use crate::ids::ReplicaId;
+use crate::key_limit::KeyLimit;
 use crate::schema::MetaResult;
 use crate::schema::meta_refusal::{
-    Code, NoTarget, Node, NodeNeeded, ShardOnNode, ShardReplica, Taken, TenantKey, TenantTarget,
-    TooFewNodes, VersionGap,
+    Code, HourlyLimit, NoTarget, Node, NodeNeeded, ShardOnNode, ShardReplica, Taken, TenantKey,
+    TenantTarget, TooFewNodes, VersionGap,
 };
 use crate::scope::RULES_MAX;
 use crate::versions::VersionRange;
@@ -382,5 +383,18 @@ fn write_words(code: &Code, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         }
         Code::ReadmittedNodeLeaving(name) => write!(f, "{name} is leaving, so nothing was changed"),
         Code::NoMachineKey(name) => write!(f, "{name} has no machine key, so nothing was changed"),
+
+        // Added with cluster version 11.
+        Code::ChildKeysMax(limit) => write!(
+            f,
+            "this tenant has reached its limit of {limit} keys; revoke one first{}",
+            KeyLimit::Valid.advice(*limit)
+        ),
+        Code::ChildKeysPerHour(HourlyLimit { limit, wait_s }) => write!(
+            f,
+            "this tenant has created or revoked too many keys, and may create {limit} an hour; try \
+             again in {wait_s} s{}",
+            KeyLimit::PerHour.advice(*limit)
+        ),
     }
 }

@@ -15,6 +15,8 @@ impl PatchTenant {
                 Field::QuotaBytes => tenant.quota_bytes = values.quota_bytes,
                 Field::RatePerS => tenant.rate_per_s = values.rate_per_s,
                 Field::CallsPerDay => tenant.calls_per_day = values.calls_per_day,
+                Field::ChildKeysPerHour => tenant.child_keys_per_hour = values.child_keys_per_hour,
+                Field::ChildKeysMax => tenant.child_keys_max = values.child_keys_max,
                 Field::Profile => tenant.profile = values.profile,
                 Field::Enabled => {
                     tenant.enabled = values.enabled;

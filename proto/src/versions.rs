@@ -49,6 +49,9 @@ pub const FIXES: &[(u32, &str)] = &[
 /// A feature that requires a minimum cluster version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
+    /// Each tenant has its own limits on child keys. Recent keys can be forgotten, and a restore
+    /// can bring a tenant's keys in several commands.
+    KeyLimits,
     /// A purge records its tenant's keys, and a restore records all ended keys of its backups.
     EndedKeys,
     /// An operation on many scrolls knows the read-only rules inside its key's writable ones.
@@ -57,6 +60,8 @@ pub enum Feature {
     DiskRefusals,
     /// A version that a move or a restore replaces keeps its own text.
     SeparateTexts,
+    /// A connected node stays lost while its disk hangs. An older leader would take it back.
+    HungDisks,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
@@ -174,9 +179,12 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> u32 {
         match self {
-            Self::WriteExceptions | Self::EndedKeys | Self::DiskRefusals | Self::SeparateTexts => {
-                11
-            }
+            Self::KeyLimits
+            | Self::HungDisks
+            | Self::WriteExceptions
+            | Self::EndedKeys
+            | Self::DiskRefusals
+            | Self::SeparateTexts => 11,
             Self::ErasureRights
             | Self::EndedAccess
             | Self::RepositoryIds

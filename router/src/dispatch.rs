@@ -21,7 +21,7 @@ use ranch_proto::{Directory, hex};
 
 use crate::cluster::monitor::Monitor;
 use crate::forwarding::accounting::admission::{self, RequestCharge};
-use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::accounting::{call_accounting, key_commands};
 use crate::forwarding::auth::access::Access;
 use crate::forwarding::auth::{self, Caller, Identity};
 use crate::forwarding::auth::{audit, confirmations, open_tenant, tokens};
@@ -274,7 +274,7 @@ fn exempt(app: &App, route: &Route, method: &Method, identity: &mut Identity) {
     let Identity::Tenant(caller) = identity else { return };
     let is_eligible = route.audience == Audience::KeyHolders && method != Method::POST;
     let Some(hash) = caller.shard.key.filter(|_| is_eligible).map(RequestKey::hash) else { return };
-    if app.key_commands.admit(&hex::encode(&hash.0)).is_err() {
+    if app.key_commands.admit(&hex::encode(&hash.0), key_commands::BURST).is_err() {
         return;
     }
     caller.limited = false;

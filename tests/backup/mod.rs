@@ -16,6 +16,7 @@ mod kills;
 mod large_files;
 mod locks;
 mod losses;
+mod many_keys;
 mod many_shards;
 mod many_tenants;
 mod missing_programs;

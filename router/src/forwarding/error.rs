@@ -123,7 +123,10 @@ pub enum ApiError {
         at: usize,
     },
     /// A scroll that contains a phext delimiter.
-    #[error("the scroll holds the phext delimiter 0x{byte:02X} at byte {at}; use import to split")]
+    #[error(
+        "the scroll holds the phext delimiter 0x{byte:02X} at byte {at}; store it as a file, at a \
+         path and with the media type text/plain, or use import to split phext text"
+    )]
     Delimiter {
         /// The delimiter.
         byte: u8,

@@ -17,7 +17,9 @@ use ranch_api::tenants_file::{FileContents, FileKey, FileTenant, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::hex;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
+use ranch_proto::versions::Feature;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::namesakes;
@@ -53,6 +55,8 @@ pub(super) struct Edit {
     pub(super) keys: bool,
     /// The home zone was added, changed or removed.
     pub(super) home_zone: bool,
+    /// For each of [`KeyLimit::ALL`], whether it was added, changed or removed.
+    pub(super) key_limits: [bool; 2],
 }
 
 /// All edits, and entries that only look edited.
@@ -71,6 +75,7 @@ impl Edits {
             edit.access |= edit.listing == Listing::Added;
             if edit.keys && !id.is_empty() && !directory.tenants.contains_key(id) {
                 (edit.access, edit.quota, edit.home_zone) = (true, true, true);
+                edit.key_limits = [true; 2];
             }
         }
     }
@@ -101,7 +106,12 @@ pub(super) fn states(
         hex::encode(&xxh3_128(&all).to_be_bytes())
     };
     let tenants = contents.tenants.iter().map(|tenant| {
+        // An older cluster version records no limits, so they become edits after its upgrade.
+        let [child_keys_per_hour, child_keys_max] = (tenant.key_limits)
+            .map(|it| it.filter(|_| directory.allows(Feature::KeyLimits)).unwrap_or_default());
         let state = FileState {
+            child_keys_per_hour,
+            child_keys_max,
             listed: true,
             enabled: tenant.enabled,
             quota_bytes: match tenant.quota {
@@ -187,6 +197,9 @@ pub(super) fn after_restore(directory: &Directory, entry: &FileTenant, edit: &mu
     edit.enabled = edit.enabled.or(entry.enabled.filter(|it| !it));
     edit.quota = true;
     edit.home_zone |= entry.home_zone.is_some();
+    for (is_edited, limit) in edit.key_limits.iter_mut().zip(entry.key_limits) {
+        *is_edited |= limit.is_some();
+    }
     // If no file has listed a key of this tenant, the entry may belong to a purged namesake.
     edit.keys |= directory.keys_of(&entry.id).any(|key| key.from_file);
 }
@@ -208,9 +221,13 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
     let access = is_edit(recorded, previous, now, |state| state.enabled);
     // A tenant has access unless its entry says otherwise.
     let requested = now.enabled.or((previous_access == Some(false)).then_some(true));
-    // An entry that never had a home zone does not remove one that was set through the API.
-    let mut versions = previous.or(recorded.last()).into_iter().chain([now]);
-    let names_zone = versions.any(|state| !state.home_zone.is_empty());
+    // An entry that never had a home zone or a limit does not remove one that the API has set.
+    let versions = || previous.or(recorded.last()).into_iter().chain([now]);
+    let names_zone = versions().any(|state| !state.home_zone.is_empty());
+    let key_limits = KeyLimit::ALL.map(|limit| {
+        versions().any(|state| limit.in_file(state) != 0)
+            && is_edit(recorded, previous, now, |state| limit.in_file(state))
+    });
     let is_added = listed && (was_unlisted || !recorded.is_empty());
     Edit {
         listing: if is_added { Listing::Added } else { Listing::Same },
@@ -219,6 +236,7 @@ fn compare(recorded: &[FileState], previous: Option<&FileState>, now: &FileState
         quota: is_edit(recorded, previous, now, |state| (state.quota_bytes, state.unlimited)),
         keys: is_edit(recorded, previous, now, |state| state.keys.clone()),
         home_zone: names_zone && is_edit(recorded, previous, now, |state| state.home_zone.clone()),
+        key_limits,
     }
 }
 
@@ -269,6 +287,13 @@ pub(super) fn after_edit(
         }
         if edit.home_zone {
             state.home_zone.clone_from(&now.home_zone);
+        }
+        let [per_hour, valid] = edit.key_limits;
+        if per_hour {
+            state.child_keys_per_hour = now.child_keys_per_hour;
+        }
+        if valid {
+            state.child_keys_max = now.child_keys_max;
         }
     }
     entry.states.dedup();

@@ -1,15 +1,18 @@
 //! Translates the edits of a file into changes of the directory. No I/O.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
 
 use ranch_api::tenants_file::{Fault, FileContents, FileKey, FileTenant, Quota};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::revocation::Cause;
 use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
+use ranch_proto::versions::Feature;
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
@@ -61,8 +64,16 @@ pub(super) fn plan(
         }
     }
     for tenant in &contents.tenants {
+        let mut tenant = Cow::Borrowed(tenant);
+        if tenant.key_limits != [None; 2] && !directory.allows(Feature::KeyLimits) {
+            let (id, version) = (&tenant.id, Feature::KeyLimits.since());
+            plan.warnings.push(format!(
+                "tenant {id:?} gets its limits on child keys with cluster version {version}"
+            ));
+            tenant.to_mut().key_limits = [None; 2];
+        }
         match edits.by_id.get(&tenant.id) {
-            Some(edit) => plan.tenant(directory, tenant, edit)?,
+            Some(edit) => plan.tenant(directory, &tenant, edit)?,
             None => plan.unchanged += 1,
         }
     }
@@ -193,7 +204,7 @@ fn add(entry: &FileTenant, home_zone: String, keys: Vec<Action>) -> PutTenant {
         Action::AddKey(key) => Some(key),
         _ => None,
     });
-    let tenant = TenantRecord {
+    let mut tenant = TenantRecord {
         id: entry.id.clone(),
         enabled: entry.enabled.unwrap_or(true),
         quota_bytes: entry.quota.and_then(bytes),
@@ -202,6 +213,9 @@ fn add(entry: &FileTenant, home_zone: String, keys: Vec<Action>) -> PutTenant {
         from_file: true,
         ..TenantRecord::default()
     };
+    for (limit, value) in KeyLimit::ALL.into_iter().zip(entry.key_limits) {
+        limit.set(&mut tenant, value);
+    }
     PutTenant { tenant: Some(tenant), keys: keys.collect(), ..PutTenant::default() }
 }
 
@@ -228,6 +242,12 @@ fn settings(
     if edit.home_zone && home_zone != current.home_zone {
         values.home_zone = home_zone;
         fields.push(Field::HomeZone);
+    }
+    for (at, limit) in KeyLimit::ALL.into_iter().enumerate() {
+        limit.set(&mut values, entry.key_limits[at]);
+        if edit.key_limits[at] && limit.of(&values) != limit.of(current) {
+            fields.push(limit.field());
+        }
     }
     let restored = (added_again && entry.enabled != Some(false)).then_some(true);
     if let Some(enabled) = edit.enabled.or(restored)

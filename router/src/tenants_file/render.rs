@@ -11,7 +11,9 @@ use ranch_api::tenants_file::shapes::{
 use ranch_api::tenants_file::{FileKey, RejectedEntry, hash_text};
 use ranch_proto::Directory;
 use ranch_proto::api_key::KeyHash;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{Role, TenantRecord};
+use ranch_proto::versions::Feature;
 use serde_json::{Map, Value, json};
 
 use super::edits::is_newly_restored;
@@ -195,6 +197,15 @@ impl<'a> Render<'a> {
             }
             self.changed = true;
         }
+        for limit in KeyLimit::ALL.into_iter().filter(|_| self.directory.allows(Feature::KeyLimits))
+        {
+            if let Some(current) = element.get_mut(limit.name())
+                && current.as_u64().is_some_and(|it| it != u64::from(limit.of(known)))
+            {
+                *current = json!(limit.of(known));
+                self.changed = true;
+            }
+        }
         let has_access_field =
             ACCESS.iter().any(|it| element.get(*it).is_some_and(Value::is_boolean));
         if !has_access_field && !known.enabled && !known.is_restoring() {
@@ -263,6 +274,9 @@ fn add_settings(element: &mut Value, tenant: &TenantRecord) {
     }
     if !tenant.home_zone.is_empty() {
         element[HOME_ZONE] = json!(tenant.home_zone);
+    }
+    for limit in KeyLimit::ALL.into_iter().filter(|it| it.of(tenant) != it.default()) {
+        element[limit.name()] = json!(limit.of(tenant));
     }
 }
 

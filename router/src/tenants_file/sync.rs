@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ranch_api::tenants_file::{FileContents, RejectedEntry, shapes, syntax};
 use ranch_platform::atomic_file::{self, AtomicFile};
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};
@@ -385,12 +386,13 @@ fn listed_states(
 }
 
 /// Whether a part of the file was ignored when it was last read: a rejected entry, or home zones
-/// before an upgrade.
+/// and limits on child keys before an upgrade.
 fn was_ignored(before: &States, now: &States, contents: &FileContents) -> bool {
     contents.tenants.iter().any(|it| namesakes::adds_keys(it) && !before.contains_key(&it.id))
         || contents.rejected.iter().any(|it| before.get(&it.id) != now.get(&it.id))
-        || now.iter().any(|(id, state)| {
-            !state.home_zone.is_empty() && before.get(id).is_some_and(|it| it.home_zone.is_empty())
+        || now.iter().filter_map(|(id, now)| Some((before.get(id)?, now))).any(|(before, now)| {
+            before.home_zone.is_empty() && !now.home_zone.is_empty()
+                || KeyLimit::ALL.iter().any(|it| it.in_file(before) == 0 && it.in_file(now) != 0)
         })
 }
 

@@ -31,6 +31,7 @@ mod fuzz_batch;
 mod health;
 mod history;
 mod home_zones;
+mod key_limits;
 mod keys;
 mod large;
 mod lifecycle;

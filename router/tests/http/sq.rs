@@ -2,6 +2,9 @@
 
 use crate::support::{ANN, Router, TINY, WILL};
 
+const AS_A_FILE: &str = "store it as a file, at a path and with the media type text/plain, or use \
+                         import to split phext text";
+
 #[tokio::test]
 async fn every_write_returns_its_revision_and_location() {
     let (_router, client) = Router::with_client(WILL).await;
@@ -73,13 +76,13 @@ async fn invalid_input_is_named_and_has_no_effect() {
             "s=a%17b",
             "",
             400,
-            "the scroll holds the phext delimiter 0x17 at byte 1; use import to split".into(),
+            format!("the scroll holds the phext delimiter 0x17 at byte 1; {AS_A_FILE}"),
         ),
         (
             "",
             "ab\u{1}",
             400,
-            "the scroll holds the phext delimiter 0x01 at byte 2; use import to split".into(),
+            format!("the scroll holds the phext delimiter 0x01 at byte 2; {AS_A_FILE}"),
         ),
     ] {
         let reply = client.post(&format!("/api/v2/update?{query}"), body).await;

@@ -73,8 +73,9 @@ pub fn table(rows: &[Vec<String>]) -> String {
     for row in &rows {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(&widths) {
-            // Writing to a `String` cannot fail.
-            let _ = write!(line, "{cell:<width$}  ");
+            // `format!` panics at a width over 65,535.
+            line.push_str(cell);
+            line.extend(std::iter::repeat_n(' ', width - cell.chars().count() + 2));
         }
         text.push_str(line.trim_end());
         text.push('\n');
@@ -92,6 +93,7 @@ mod tests {
         let text = table(&[row(["id", "name"]), row(["1", "nöde"]), row(["10", ""])]);
         assert_eq!(text, "id  name\n1   nöde\n10\n");
         assert_eq!(table(&[]), "");
+        assert_eq!(table(&[row([&"a".repeat(70_000), "b"])]).len(), 70_004);
     }
 
     #[test]

@@ -35,6 +35,8 @@ pub struct FileTenant {
     /// Whether the tenant has access; `None` if the file does not say.
     pub enabled: Option<bool>,
     pub home_zone: Option<String>,
+    /// In the order of [`KeyLimit::ALL`](ranch_proto::key_limit::KeyLimit::ALL).
+    pub key_limits: [Option<u32>; 2],
     /// Where SQ stored its phexts, and thus which of SQ's customers this is.
     pub data_dir: Option<String>,
 }

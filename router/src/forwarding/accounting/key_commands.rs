@@ -9,13 +9,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ranch_proto::child_key::{ChildKeyError, KEYS_MAX};
+use ranch_proto::child_key::{CREATIONS_MAX, ChildKeyError, KEYS_MAX};
+use ranch_proto::key_limit::KeyLimit;
+use ranch_proto::schema::TenantRecord;
 use tokio::time::Instant;
 
 /// Time in which a tenant earns another command.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Commands that a tenant may send without a pause: enough to replace all its keys.
-const BURST: u32 = 2 * KEYS_MAX as u32;
+/// Commands that an account may send without a pause, unless its tenant has higher limits.
+pub const BURST: u32 = (CREATIONS_MAX + KEYS_MAX) as u32;
+
+/// A tenant's burst: enough to create an hour's keys, and to revoke all valid ones.
+pub fn burst(tenant: &TenantRecord) -> u32 {
+    BURST.max(KeyLimit::PerHour.of(tenant) + KeyLimit::Valid.of(tenant))
+}
 
 #[derive(Default)]
 pub struct KeyCommands {
@@ -25,11 +32,11 @@ pub struct KeyCommands {
 
 impl KeyCommands {
     /// `account` names a tenant, or one of its keys.
-    pub fn admit(&self, account: &str) -> Result<(), ChildKeyError> {
+    pub fn admit(&self, account: &str, burst: u32) -> Result<(), ChildKeyError> {
         let (now, mut accounts) = (Instant::now(), self.paid_at.lock());
         accounts.retain(|_, paid_at| *paid_at > now);
         let paid_at = accounts.entry(account.to_owned()).or_insert(now);
-        if *paid_at + INTERVAL > now + BURST * INTERVAL {
+        if *paid_at + INTERVAL > now + burst * INTERVAL {
             return Err(ChildKeyError::TooOften { wait_s: INTERVAL.as_secs() });
         }
         *paid_at += INTERVAL;

@@ -55,7 +55,9 @@ impl ApiError {
                 let seconds = error.retry_after_s().unwrap_or(1);
                 headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
             }
-            Self::ChildKey(ChildKeyError::TooOften { wait_s }) => {
+            Self::ChildKey(
+                ChildKeyError::TooOften { wait_s } | ChildKeyError::HourlyLimit { wait_s, .. },
+            ) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from(*wait_s));
             }
             Self::KeptReadsFull => {

@@ -158,8 +158,8 @@ fn child_key_row(error: ChildKeyError) -> Row {
         E::OutOfScope { .. } => (S::FORBIDDEN, "out-of-scope", Some("scope")),
         E::ScopeTooLarge => (S::BAD_REQUEST, "scope", Some("scope")),
         E::LabelTaken => (S::CONFLICT, "label-taken", Some("label")),
-        E::TooMany | E::TooManyRevoked => (S::CONFLICT, "too-many-keys", None),
-        E::TooOften { .. } => (S::TOO_MANY_REQUESTS, "rate-limited", None),
+        E::TooMany { .. } | E::TooManyRevoked => (S::CONFLICT, "too-many-keys", None),
+        E::TooOften { .. } | E::HourlyLimit { .. } => (S::TOO_MANY_REQUESTS, "rate-limited", None),
         E::NoDescendant => (S::NOT_FOUND, "no-key", Some("key_id")),
     }
 }

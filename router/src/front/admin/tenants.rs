@@ -15,7 +15,9 @@ pub(crate) mod restore;
 pub(crate) mod show;
 pub(crate) mod usage;
 
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{MetaResult, MetaStatus, Record, TenantRecord, record};
+use ranch_proto::versions::Feature;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -64,6 +66,21 @@ async fn propose_for_tenant(
 /// Logs an action of an administrator that does not change the directory.
 pub(crate) fn audit(call: &Call<'_>, audit_name: &'static str, tenant: &str) {
     audit::change(call, audit_name, tenant, &Details::default());
+}
+
+/// Whether the cluster version stores limits on child keys. Refuses other limits than the defaults
+/// if it does not.
+fn check_key_limits(call: &Call<'_>, tenant: &TenantRecord) -> Result<bool, ApiError> {
+    let is_stored = call.app.directory().read().allows(Feature::KeyLimits);
+    match KeyLimit::ALL.into_iter().find(|it| !is_stored && it.of(tenant) != it.default()) {
+        None => Ok(is_stored),
+        Some(limit) => {
+            let (name, version) = (limit.name(), Feature::KeyLimits.since());
+            let reason =
+                format!("{name} needs cluster version {version}; finish the upgrade first");
+            Err(ApiError::NotNow { reason })
+        }
+    }
 }
 
 /// Refuses a home zone that a tenant cannot get.

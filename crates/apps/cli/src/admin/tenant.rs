@@ -87,6 +87,12 @@ pub struct AddArgs {
     /// Maximum requests per day [default: unlimited].
     #[arg(long, value_name = "N")]
     calls_per_day: Option<u64>,
+    /// Maximum new child keys per hour, up to 3000 [default: 100].
+    #[arg(long, value_name = "N")]
+    child_keys_per_hour: Option<u64>,
+    /// Maximum valid child keys, up to 1000 [default: 100].
+    #[arg(long, value_name = "N")]
+    child_keys_max: Option<u64>,
     /// Share of a busy node relative to other tenants, from 1 to 1000 [default: 1].
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
@@ -195,6 +201,8 @@ async fn add(args: AddArgs) -> Result<(), CliError> {
         key: args.tenant_key.map(|key| key.expose().to_owned()),
         rate_per_s: args.rate_per_s,
         calls_per_day: args.calls_per_day,
+        child_keys_per_hour: args.child_keys_per_hour,
+        child_keys_max: args.child_keys_max,
         weight: args.weight.map(u64::from),
         language: args.language,
         home_zone: args.home_zone,

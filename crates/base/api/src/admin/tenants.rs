@@ -30,6 +30,14 @@ pub struct NewTenant {
     #[schema(minimum = 1)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub calls_per_day: Option<u64>,
+    /// Child keys that the tenant may create in an hour; 100 by default.
+    #[schema(minimum = 1, maximum = 3000)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub child_keys_per_hour: Option<u64>,
+    /// Child keys that may be valid at the same time; 100 by default.
+    #[schema(minimum = 1, maximum = 1000)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub child_keys_max: Option<u64>,
     #[schema(minimum = 1, maximum = 1000)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weight: Option<u64>,

@@ -10,9 +10,9 @@
 //!
 //! SQ's gateway uses TOML. Every shape may be written in TOML, too (`syntax.rs`).
 //!
-//! All shapes accept `enabled`, also called `active`, `quota_mb` and `home_zone`.
-//! `"confirm_removals": true` goes next to `tenants`, or in an element of its own if the file is a
-//! list.
+//! All shapes accept `enabled`, also called `active`, `quota_mb`, `home_zone`,
+//! `child_keys_per_hour` and `child_keys_max`. `"confirm_removals": true` goes next to `tenants`,
+//! or in an element of its own if the file is a list.
 //!
 //! SQ identifies a customer by its directory. Entries that lead to one id therefore become one
 //! tenant only if they have the same directory. An id never depends on other entries.
@@ -27,6 +27,7 @@ use ranch_platform::text_file::TextFileError;
 use ranch_proto::api_key::{KeyHash, Secret};
 use ranch_proto::hex;
 use ranch_proto::ids::is_tenant_id;
+use ranch_proto::key_limit::KeyLimit;
 use serde_json::{Map, Value};
 
 use super::access::concerns_access;
@@ -301,6 +302,7 @@ impl Reader<'_> {
         // The key of a disabled entry must not work, wherever the entry stands.
         known.enabled = known.enabled.into_iter().chain(tenant.enabled).min();
         known.home_zone = known.home_zone.take().or(tenant.home_zone);
+        known.key_limits = std::array::from_fn(|at| known.key_limits[at].or(tenant.key_limits[at]));
         Ok(true)
     }
 
@@ -339,6 +341,7 @@ impl Reader<'_> {
             quota,
             enabled,
             home_zone,
+            key_limits: key_limits(element, at)?,
             data_dir,
         })
     }
@@ -371,6 +374,7 @@ impl Reader<'_> {
                 quota,
                 enabled,
                 home_zone,
+                key_limits: key_limits(element, &at)?,
                 data_dir,
             };
             if !self.add(tenant, true, &at)? {
@@ -387,7 +391,11 @@ impl Reader<'_> {
 
     /// Ignores fields that are not `known` in this shape, unless one may concern access.
     fn unknown_of(&mut self, element: &Map<String, Value>, known: &[&str], id: &str, at: &str) {
-        let everywhere = |name: &str| [QUOTA, HOME_ZONE].contains(&name) || ACCESS.contains(&name);
+        let everywhere = |name: &str| {
+            [[QUOTA, HOME_ZONE], ACCESS, KeyLimit::ALL.map(KeyLimit::name)]
+                .as_flattened()
+                .contains(&name)
+        };
         for (name, value) in element {
             if everywhere(name) || known.contains(&name.as_str()) {
                 continue;
@@ -508,6 +516,15 @@ fn text<'a>(
             Err(error(at, Fault::Type { expected: "a text that is not empty" }))
         }
     }
+}
+
+fn key_limits(element: &Map<String, Value>, at: &str) -> Result<[Option<u32>; 2], FileError> {
+    let [per_hour, valid] = KeyLimit::ALL.map(|limit| {
+        let value = element.get(limit.name()).filter(|value| !value.is_null());
+        let value = value.map(|value| limit.check(value.as_u64().unwrap_or(0))).transpose();
+        value.map_err(|expected| error(format!("{at}.{}", limit.name()), Fault::Type { expected }))
+    });
+    Ok([per_hour?, valid?])
 }
 
 #[allow(clippy::cast_sign_loss)] // the range is checked first

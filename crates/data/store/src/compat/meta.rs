@@ -4,6 +4,7 @@
 //! the plan is then corrected where that version decided otherwise.
 
 use ranch_proto::directory::Directory;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{KeyRecord, MetaResult, Record, RemoveKey, record::Entity};
@@ -19,7 +20,13 @@ pub(crate) fn plan(
     today: impl FnOnce(Action) -> Result<Plan, Refusal>,
 ) -> Result<Plan, Refusal> {
     let lacks = |feature| !directory.allows(feature);
-    let action = as_understood(action, lacks).map_err(Refusal::invalid)?;
+    let mut action = as_understood(action, lacks).map_err(Refusal::invalid)?;
+    let has_fixed_limits = lacks(Feature::KeyLimits);
+    if has_fixed_limits {
+        drop_key_limits(&mut action);
+    }
+    let today =
+        |action| today(action).map_err(|it| if has_fixed_limits { without_limit(it) } else { it });
     match &action {
         Action::RemoveKey(remove) if lacks(Feature::KeySuccessors) => {
             remove_key(directory, remove, stamp_ms)
@@ -91,6 +98,40 @@ fn as_understood(mut action: Action, lacks: impl Fn(Feature) -> bool) -> Result<
         _ => {}
     }
     Ok(action)
+}
+
+/// Drops the fields of `Feature::KeyLimits`.
+fn drop_key_limits(action: &mut Action) {
+    let mut tenant = None;
+    match action {
+        Action::AddTenant(put) | Action::SetTenant(put) => tenant = put.tenant.as_mut(),
+        Action::RestoreTenant(restore) => {
+            (restore.details_follow, restore.detailed_keys) = Default::default();
+            tenant = restore.tenant.as_mut();
+        }
+        Action::PatchTenant(patch) => {
+            let unknown = KeyLimit::ALL.map(|limit| i32::from(limit.field()));
+            patch.fields.iter_mut().filter(|it| unknown.contains(it)).for_each(|it| *it = 0);
+        }
+        Action::PutFileEntries(put) => {
+            for state in put.entries.iter_mut().flat_map(|entry| &mut entry.states) {
+                (state.child_keys_per_hour, state.child_keys_max) = (0, 0);
+            }
+        }
+        _ => {}
+    }
+    if let Some(it) = tenant {
+        (it.child_keys_per_hour, it.child_keys_max, it.forgotten_keys_ms) = Default::default();
+    }
+}
+
+/// Before `Feature::KeyLimits`, the refusal of a child key does not name the limit.
+fn without_limit(refusal: Refusal) -> Refusal {
+    match refusal.code {
+        Code::ChildKeysMax(_) => Refusal::invalid(Code::ChildTooMany(())),
+        Code::ChildKeysPerHour(limit) => Refusal::invalid(Code::ChildTooOften(limit.wait_s)),
+        _ => refusal,
+    }
 }
 
 /// Before `Feature::KeySuccessors`, a revocation deletes the records of the key's own grants.

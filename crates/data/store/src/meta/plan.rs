@@ -64,7 +64,7 @@ impl Plan {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Refusal {
     pub(super) status: MetaStatus,
-    pub(super) code: Code,
+    pub(crate) code: Code,
 }
 
 impl Refusal {
@@ -110,6 +110,11 @@ fn plan_command(
         && !request.ended_keys.is_empty()
     {
         return restore::record_ends(directory, request, stamp_ms);
+    }
+    if let Action::RestoreTenant(request) = &command
+        && !request.detailed_keys.is_empty()
+    {
+        return restore::add_details(directory, &request.detailed_keys);
     }
     if let Action::AddTenant(_)
     | Action::RestoreTenant(_)

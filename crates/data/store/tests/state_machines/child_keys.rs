@@ -1,14 +1,16 @@
 //! R14, R16: child keys never exceed or outlive their parents, do not return, and are limited.
 
+use std::ops::Range;
+
 use prost::Message as _;
 use ranch_proto::Pattern;
 use ranch_proto::child_key::{CREATIONS_MAX, DEPTH_MAX, KEYS_MAX, RECORDS_MAX, WINDOW_MS};
 use ranch_proto::directory::Directory;
 use ranch_proto::grant::GRANTS_MAX;
 use ranch_proto::schema::{
-    AddGrant, ChangeCluster, KeyRecord, Parent, Recover, RemoveKey, ReplaceKey, RestoreTenant,
-    RestoredFrom, RevokeDescendant, Role, ScopeRule, TenantPurged, TenantRecord,
-    meta_command::Action,
+    AddGrant, ChangeCluster, FinishRestore, KeyRecord, Parent, PatchTenant, PutTenant, Recover,
+    RemoveKey, ReplaceKey, RestoreTenant, RestoredFrom, RevokeDescendant, Role, ScopeRule,
+    TenantPurged, TenantRecord, meta_command::Action, meta_refusal::Code, patch_tenant::Field,
 };
 use ranch_proto::versions::{FORMATS, Feature};
 use ranch_store::apply_to_directory;
@@ -194,7 +196,15 @@ fn child_keys_share_the_grant_limit_of_their_root() {
 
 #[test]
 fn the_number_the_rate_and_the_records_are_limited() {
+    // Version 11 forgets only the oldest 500 keys, which are 12, 104 to 199, and 200 to 602.
+    for (version, kept) in [(10, 0..0), (11, 603..1_100)] {
+        check_default_limits(version, kept);
+    }
+}
+
+fn check_default_limits(version: u32, kept: Range<u16>) {
     let directory = &mut family().directory();
+    directory.cluster.as_mut().unwrap().version = version;
     let mut run = |action, hours| run_at(directory, action, 2_000 + hours * WINDOW_MS);
     assert_eq!((KEYS_MAX, CREATIONS_MAX, RECORDS_MAX), (100, 100, 1_000));
     for number in 104..200 {
@@ -211,8 +221,108 @@ fn the_number_the_rate_and_the_records_are_limited() {
     }
     // The record of 10 now keeps backups from bringing back its descendants.
     assert_eq!(run(revoke(10, ROOT), 20) + &run(create(30, OTHER), 20), "");
-    let left: Vec<_> = directory.all_keys_of("will").map(|key| key.key_id.as_str()).collect();
-    assert_eq!(left, ["2", "3", "10", "11", "20", "30"]);
+    let left = directory.all_keys_of("will").map(|key| key.key_id.parse().unwrap());
+    let expected: Vec<_> = [2, 3, 10, 11, 20].into_iter().chain(kept).chain([30]).collect();
+    assert_eq!(left.collect::<Vec<u16>>(), expected);
+}
+
+fn set_limits(child_keys_per_hour: u32, child_keys_max: u32) -> Action {
+    let values = Some(TenantRecord { child_keys_per_hour, child_keys_max, ..<_>::default() });
+    let fields = vec![Field::ChildKeysPerHour.into(), Field::ChildKeysMax.into()];
+    Action::PatchTenant(PatchTenant { id: "will".into(), fields, values })
+}
+
+/// Creates a key that expires after a second.
+fn session(directory: &mut Directory, number: u16, now_ms: u64) -> String {
+    let key = KeyRecord { expires_ms: Some(now_ms + 1_000), ..child(number, ROOT) };
+    run_at(directory, Action::AddChildKey(key), now_ms)
+}
+
+#[test]
+fn forgotten_keys_count_towards_a_raised_hourly_limit() {
+    let directory = &mut family().directory();
+    assert_eq!(run_at(directory, set_limits(3_000, 100), 0), "");
+    let at = |number: u16| 2 * WINDOW_MS + u64::from(number) * 1_000;
+    for number in 100..3_100 {
+        assert_eq!(session(directory, number, at(number)), "");
+        assert!(directory.all_keys_of("will").count() <= 1_002);
+    }
+    let refusal = session(directory, 3_100, at(3_100));
+    assert!(refusal.ends_with("3000 an hour; try again in 600 s"), "too many keys: {refusal:?}");
+    // The last sessions still have their labels, and no backup has lost its child keys.
+    assert!(directory.all_keys_of("will").any(|key| key.label == "2700"));
+    assert!(directory.withdrawn_keys.is_empty());
+    assert_eq!(session(directory, 3_100, at(100) + WINDOW_MS), "");
+    assert!(session(directory, 3_101, at(100) + WINDOW_MS).contains("try again in 1 s"));
+}
+
+#[test]
+fn recent_expired_keys_are_forgotten_before_old_revoked_ones() {
+    for (version, forgotten, marks) in [(11, "2000", 0), (10, "100", 1)] {
+        let directory = &mut family().directory();
+        directory.cluster.as_mut().unwrap().version = version;
+        for number in 100..1_095 {
+            let now_ms = u64::from(number / 50) * WINDOW_MS;
+            assert_eq!(run_at(directory, create(number, 10), now_ms), "");
+            assert_eq!(run_at(directory, revoke(number, 10), now_ms), "");
+        }
+        let later_ms = 100 * WINDOW_MS;
+        assert_eq!(session(directory, 2_000, later_ms), "");
+        assert_eq!(session(directory, 2_001, later_ms + 1_000), "");
+        let is_known = |id: &&str| directory.all_keys_of("will").any(|key| key.key_id == *id);
+        let gone: Vec<_> = ["100", "2000"].into_iter().filter(|id| !is_known(id)).collect();
+        assert_eq!((gone, directory.withdrawn_keys.len()), (vec![forgotten], marks));
+    }
+}
+
+#[test]
+fn version_10_stores_neither_limits_nor_their_refusals() {
+    let mut meta = Meta::at_version(10, bootstrap());
+    let raised = TenantRecord { child_keys_max: 500, child_keys_per_hour: 500, ..tenant("will") };
+    let put = PutTenant { tenant: Some(raised), keys: vec![numbered(ROOT)], ..<_>::default() };
+    meta.accepted(Action::AddTenant(put));
+    meta.refused(set_limits(500, 500));
+    for number in 100..200 {
+        meta.accepted(create(number, ROOT));
+    }
+    let code = |meta: &mut Meta| meta.run(create(200, ROOT)).refusal.unwrap().code.unwrap();
+    assert_eq!(code(&mut meta), Code::ChildTooMany(()));
+    meta.accepted(revoke(100, ROOT));
+    assert!(matches!(code(&mut meta), Code::ChildTooOften(_)));
+}
+
+#[test]
+fn details_that_follow_a_restore_revive_and_widen_no_key() {
+    let mut meta = family();
+    let pattern = Pattern::parse("notes/").unwrap().to_wire();
+    let scoped = |number| KeyRecord {
+        role: Role::ScopedReadWrite.into(),
+        scope: vec![ScopeRule { pattern: pattern.clone(), ..<_>::default() }],
+        ..child(number, ROOT)
+    };
+    for number in 30..33 {
+        meta.accepted(Action::AddChildKey(scoped(number)));
+    }
+    let Action::RestoreTenant(mut request) = backup(&meta.directory()) else { panic!() };
+    for key in &mut request.child_keys {
+        (key.label, key.scope) = Default::default();
+    }
+    let mut other = Meta::at_version(FORMATS.max, bootstrap());
+    other.refused(Action::RestoreTenant(request.clone()));
+    other.accepted(Action::RestoreTenant(RestoreTenant { details_follow: true, ..request }));
+    other.accepted(remove(31, false));
+    let details = |detailed_keys| {
+        Action::RestoreTenant(RestoreTenant { detailed_keys, ..RestoreTenant::default() })
+    };
+    other.accepted(details(vec![scoped(30), scoped(31), scoped(40)]));
+    other.accepted(details(vec![KeyRecord { scope: vec![ScopeRule::default()], ..scoped(30) }]));
+    let generation = other.directory().tenants["will"].generation;
+    other.accepted(Action::FinishRestore(FinishRestore { id: "will".into(), generation }));
+    other.accepted(details(vec![scoped(32)]));
+    assert_eq!(unrevoked(&other), [ROOT, OTHER, 10, 11, 12, 20, 30, 32], "a key has returned");
+    let directory = other.directory();
+    let scope = |id| &directory.keys_of("will").find(|key| key.key_id == id).unwrap().scope;
+    assert_eq!([scope("30"), scope("32")], [&scoped(30).scope, &Vec::new()]);
 }
 
 #[test]
@@ -303,7 +413,7 @@ fn only_an_inherited_expiry_follows_the_successor() {
 }
 
 #[test]
-fn the_largest_keys_fit_into_one_restore_command() {
+fn the_largest_keys_within_the_default_limits_fit_into_one_restore_command() {
     let directory = &mut family().directory();
     let pattern = Pattern::parse(&format!("{:a<54}/", "").repeat(12)).unwrap().to_wire();
     let rule = |phext: &str| ScopeRule { phext: phext.into(), pattern: pattern.clone(), access: 0 };

@@ -6,11 +6,14 @@ use ranch_api::admin::{NewTenant, ProfileName};
 use ranch_proto::api_key::Secret;
 use ranch_proto::ended_keys::KeySource;
 use ranch_proto::ids::{RESERVED_TENANT_ID, is_tenant_id};
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{TenantStatus, check_home_zone, input, keys, propose_for_tenant, status};
+use super::{
+    TenantStatus, check_home_zone, check_key_limits, input, keys, propose_for_tenant, status,
+};
 use crate::describe::{Description, json};
 use crate::forwarding::tenant_records::data_dir;
 use crate::forwarding::{ApiError, Call};
@@ -45,6 +48,7 @@ fn action(call: &Call<'_>, new: NewTenant, secret: &Secret) -> Result<Action, Ap
     }
     let excluded = exclusions::parse("embeddings_exclude", &new.embeddings_exclude)?;
     let tenant = TenantRecord { embeddings_exclude: excluded, ..record_of(new)? };
+    check_key_limits(call, &tenant)?;
     if call.app.tenant(&tenant.id).is_ok() {
         return Err(ApiError::TenantTaken { tenant: tenant.id });
     }
@@ -78,6 +82,11 @@ fn record_of(new: NewTenant) -> Result<TenantRecord, ApiError> {
         created_ms: date::now_ms(),
         ..TenantRecord::default()
     };
+    for (limit, value) in
+        KeyLimit::ALL.into_iter().zip([new.child_keys_per_hour, new.child_keys_max])
+    {
+        limit.set(&mut record, input::key_limit(limit, value)?);
+    }
     record.set_profile(new.profile.unwrap_or(ProfileName::Sq).into());
     Ok(record)
 }

@@ -6,13 +6,16 @@ use http::StatusCode;
 use ranch_api::admin::ProfileName;
 use ranch_api::keys::ScopeRule;
 use ranch_platform::plural::counted;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{self, PatchTenant, TenantRecord, meta_command::Action};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::input::{self, PatchField};
-use super::{State, TENANT_ID, check_home_zone, propose_for_tenant, purge, show, status};
+use super::{
+    State, TENANT_ID, check_home_zone, check_key_limits, propose_for_tenant, purge, show, status,
+};
 use crate::describe::{Description, FLAG, Parameter, json, query};
 use crate::forwarding::tenant_records::{QuotaRisk, check_quota};
 use crate::forwarding::{ApiError, Call};
@@ -29,6 +32,12 @@ struct Changes {
     rate_per_s: PatchField<f64>,
     #[schema(value_type = Option<u64>)]
     calls_per_day: PatchField<u64>,
+    /// Child keys that the tenant may create in an hour; 100 by default.
+    #[schema(value_type = Option<u64>, minimum = 1, maximum = 3000)]
+    child_keys_per_hour: PatchField<u64>,
+    /// Child keys that may be valid at the same time; 100 by default.
+    #[schema(value_type = Option<u64>, minimum = 1, maximum = 1000)]
+    child_keys_max: PatchField<u64>,
     #[schema(value_type = Option<u64>, minimum = 1, maximum = 1000)]
     weight: PatchField<u64>,
     #[schema(value_type = Option<String>)]
@@ -88,6 +97,9 @@ fn action(call: &Call<'_>, id: &str, changes: Changes) -> Result<Action, ApiErro
     }
     let exclusions = changed_exclusions(call, id, &changes)?;
     let mut patch = changes.patch(id)?;
+    if !check_key_limits(call, patch.values.get_or_insert_default())? {
+        patch.fields.retain(|field| KeyLimit::ALL.iter().all(|it| *field != i32::from(it.field())));
+    }
     if has_entry(call, id) {
         // A restored tenant without this mark would get its entry's settings again.
         patch.fields.retain(|field| *field != i32::from(Field::FromFile));
@@ -168,6 +180,14 @@ impl Changes {
         if self.calls_per_day.is_present() {
             values.calls_per_day = self.calls_per_day.value();
             fields.push(Field::CallsPerDay);
+        }
+        for (limit, given) in
+            KeyLimit::ALL.into_iter().zip([self.child_keys_per_hour, self.child_keys_max])
+        {
+            if given.is_present() {
+                limit.set(&mut values, input::key_limit(limit, given.value())?);
+                fields.push(limit.field());
+            }
         }
         if self.weight.is_present() {
             values.weight = input::weight(self.weight.value())?;

@@ -5,13 +5,14 @@ use http::{StatusCode, Uri};
 use ranch_api::keys::{CreatedKey, KeyRole, Keys, NewChildKey, RevokedKey, RuleRole};
 use ranch_proto::Directory;
 use ranch_proto::child_key::{self, ChildKeyError};
+use ranch_proto::schema::meta_refusal::{Code, HourlyLimit};
 use ranch_proto::schema::{
     KeyRecord, MetaStatus, Parent, RevokeDescendant, meta_command::Action, record::Entity,
 };
 
 use super::{input, keys};
 use crate::describe::{Description, IDEMPOTENCY_KEY, json};
-use crate::forwarding::accounting::call_accounting;
+use crate::forwarding::accounting::{call_accounting, key_commands};
 use crate::forwarding::auth::scope;
 use crate::forwarding::auth::{self, Caller, confirmations};
 use crate::forwarding::request::body::{self, BodyLimit};
@@ -69,7 +70,7 @@ pub async fn add(call: &Call<'_>, caller: &Caller, body: Incoming) -> Result<Res
     let action = unless_final(call, &own, action, |key| key.parent.is_some())?;
     // Afterwards, the limit's error would replace the only response that has the secret.
     call_accounting::check_limits(call.app, caller).await?;
-    call.app.key_commands.admit(&caller.tenant)?;
+    admit(call, caller, &caller.tenant)?;
     let change = Change::with_secret(action, &mut secret);
     let (key, _) = propose(call, caller, change, "add child key", &body).await?;
     let key = keys::key_info(&call.app.directory().read(), &key);
@@ -86,11 +87,16 @@ pub async fn revoke(call: &Call<'_>, caller: &Caller, key_id: &str) -> Result<Re
     let action = unless_final(call, &own, action, |key| key.key_id == key_id)?;
     // No other key can block a revocation, through this limit or through the tenant's call limits.
     let of_key = format!("{}/{}", caller.tenant, own.key_id);
-    call.app.key_commands.admit(if action.is_ok() { &of_key } else { &caller.tenant })?;
+    admit(call, caller, if action.is_ok() { &of_key } else { &caller.tenant })?;
     call.app.context.token.defer();
     let change = Change::from(action);
     let (_, ended) = propose(call, caller, change, "revoke descendant", key_id.as_bytes()).await?;
     Ok(keys::revoked(call, &caller.tenant, key_id, ended))
+}
+
+fn admit(call: &Call<'_>, caller: &Caller, account: &str) -> Result<(), ChildKeyError> {
+    let burst = call.app.directory().read().tenants.get(&caller.tenant).map(key_commands::burst);
+    call.app.key_commands.admit(account, burst.unwrap_or(key_commands::BURST))
 }
 
 /// The key of the request. Administrators and the open tenant have none.
@@ -171,7 +177,13 @@ async fn propose(
     match (result.status(), result.record.and_then(|record| record.entity)) {
         (MetaStatus::MetaOk, Some(Entity::Grant(key))) => Ok((key, result.descendants)),
         // A concurrent change has come first.
-        (MetaStatus::MetaInvalid, _) => Err(ApiError::NotNow { reason: result.reason }),
+        (MetaStatus::MetaInvalid, _) => Err(match result.refusal.and_then(|it| it.code) {
+            Some(Code::ChildKeysMax(limit)) => ChildKeyError::TooMany { limit }.into(),
+            Some(Code::ChildKeysPerHour(HourlyLimit { limit, wait_s })) => {
+                ChildKeyError::HourlyLimit { limit, wait_s }.into()
+            }
+            _ => ApiError::NotNow { reason: result.reason },
+        }),
         (MetaStatus::MetaNotBootstrapped, _) => Err(ForwardError::Unavailable.into()),
         _ => Err(ApiError::InvalidReply),
     }

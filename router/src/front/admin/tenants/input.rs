@@ -2,6 +2,7 @@
 
 use ranch_api::MB;
 use ranch_proto::history_retention::{HISTORY_S_DEFAULT, HISTORY_S_MAX};
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::tenant_load::WEIGHT_MAX;
 use ranch_search::Language;
 use serde::de::DeserializeOwned;
@@ -83,6 +84,12 @@ pub(super) fn weight(weight: Option<u64>) -> Result<u32, ApiError> {
             expected: "a whole number from 1 to 1000",
         }),
     }
+}
+
+/// Validates a limit on child keys.
+pub(super) fn key_limit(limit: KeyLimit, value: Option<u64>) -> Result<Option<u32>, ApiError> {
+    let checked = value.map(|value| limit.check(value)).transpose();
+    checked.map_err(|expected| ApiError::BadParameter { field: limit.name(), expected })
 }
 
 /// Validates a retention, and converts it to its stored form, in which the default is absent.

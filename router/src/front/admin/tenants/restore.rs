@@ -17,8 +17,8 @@ use ranch_proto::Command;
 use ranch_proto::backup;
 use ranch_proto::hex;
 use ranch_proto::schema::{
-    BackupScroll, FinishRestore, MetaStatus, Op, OpStatus, RestoreTenant, Restored, RestoredTotals,
-    Role, TenantRecord, Usage, meta_command::Action, op,
+    BackupScroll, FinishRestore, KeyRecord, MetaStatus, Op, OpStatus, RestoreTenant, Restored,
+    RestoredTotals, Role, TenantRecord, Usage, meta_command::Action, op,
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
@@ -45,6 +45,8 @@ const COMMAND_TEXTS: usize = COMMAND_BYTES_MAX / 2;
 const COMMAND_SCROLLS: usize = 256;
 /// Approximate bytes that a scroll takes in a command besides its text.
 const SCROLL_BYTES: usize = 128;
+/// Maximum whole child keys in one command. The largest has less than 3 KiB.
+const DETAILED_KEYS: usize = 160;
 /// The tenant that is created when a cluster starts for the first time.
 const DEMO: &str = "demo";
 
@@ -66,16 +68,23 @@ pub async fn list(call: &Call<'_>) -> Result<Response, ApiError> {
 
 pub async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
     let malformed = |reason: &str| ApiError::Refused { reason: reason.to_owned() };
-    let request = RestoreTenant::decode(body)
+    let mut request = RestoreTenant::decode(body)
         .map_err(|_| malformed("the body is not a tenant from a backup"))?;
     if !request.ended_keys.is_empty() {
         return record_ends(call, request).await;
     }
     let tenant = request.tenant.as_ref().ok_or_else(|| malformed("the body has no tenant id"))?;
     let id = tenant.id.clone();
+    let details = take_details(call, &mut request);
     // A home zone need not exist: its nodes may join later, and the status reports it until then.
     let action = Action::RestoreTenant(request);
     let tenant = propose_for_tenant(call, action, "begin to restore tenant", &id).await?;
+    for some in details.chunks(DETAILED_KEYS).filter(|_| tenant.is_restoring()) {
+        let request = RestoreTenant { detailed_keys: some.to_vec(), ..<_>::default() };
+        // The first command has used the idempotency key, and these can be repeated.
+        let call = &Call { retry_key: None, ..*call };
+        propose_without_answer(call, request, "restore child keys", &id).await?;
+    }
     let response = BeginRestoreResponse {
         status: status(&tenant).to_string(),
         shard: tenant.shard,
@@ -86,16 +95,41 @@ pub async fn begin(call: &Call<'_>, body: Bytes) -> Result<Response, ApiError> {
     Ok(response::json(StatusCode::CREATED, &response))
 }
 
+/// Removes the labels and scopes of child keys from a request that is too large for one command.
+/// Returns the whole keys.
+fn take_details(call: &Call<'_>, request: &mut RestoreTenant) -> Vec<KeyRecord> {
+    let has_limits = call.app.directory().read().allows(Feature::KeyLimits);
+    if request.encoded_len() <= COMMAND_BYTES_MAX || !has_limits {
+        return Vec::new();
+    }
+    let whole = request.child_keys.clone();
+    for key in &mut request.child_keys {
+        (key.label, key.scope) = Default::default();
+    }
+    request.details_follow = true;
+    whole
+}
+
 /// Records the keys that backups show as ended.
 async fn record_ends(call: &Call<'_>, request: RestoreTenant) -> Result<Response, ApiError> {
     if !call.app.directory().read().allows(Feature::EndedKeys) {
         let reason = format!("this needs cluster version {}", Feature::EndedKeys.since());
         return Err(ApiError::NotNow { reason });
     }
+    propose_without_answer(call, request, "record ended keys", "").await?;
+    Ok(response::empty(StatusCode::NO_CONTENT))
+}
+
+async fn propose_without_answer(
+    call: &Call<'_>,
+    request: RestoreTenant,
+    audit_name: &'static str,
+    id: &str,
+) -> Result<(), ApiError> {
     let change = Action::RestoreTenant(request).into();
-    let result = change_directory(call, change, "record ended keys", "").await?;
+    let result = change_directory(call, change, audit_name, id).await?;
     match result.status() {
-        MetaStatus::MetaOk => Ok(response::empty(StatusCode::NO_CONTENT)),
+        MetaStatus::MetaOk => Ok(()),
         _ => Err(ApiError::NotNow { reason: result.reason }),
     }
 }

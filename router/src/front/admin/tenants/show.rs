@@ -8,6 +8,7 @@ use ranch_api::admin::Loss;
 use ranch_api::admin::ProfileName;
 use ranch_api::keys::ScopeRule;
 use ranch_proto::directory::{Directory, SharedDirectory};
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::TenantRecord;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -49,6 +50,10 @@ pub(crate) struct TenantInfo {
     rate_per_s: Option<f64>,
     #[schema(required)]
     calls_per_day: Option<u64>,
+    /// Child keys that the tenant may create in an hour.
+    child_keys_per_hour: u32,
+    /// Child keys that may be valid at the same time.
+    child_keys_max: u32,
     profile: ProfileName,
     #[schema(required)]
     admin_email: Option<String>,
@@ -138,6 +143,8 @@ pub(super) fn tenant_info(tenant: &TenantRecord, keys: usize) -> TenantInfo {
         quota_mb: tenant.quota_bytes.map(mb),
         rate_per_s: tenant.rate_per_s,
         calls_per_day: tenant.calls_per_day,
+        child_keys_per_hour: KeyLimit::PerHour.of(tenant),
+        child_keys_max: KeyLimit::Valid.of(tenant),
         profile: tenant.profile().into(),
         admin_email: (!tenant.admin_email.is_empty()).then(|| tenant.admin_email.clone()),
         home_zone: (!tenant.home_zone.is_empty()).then(|| tenant.home_zone.clone()),

@@ -25,6 +25,7 @@ pub(super) const EXCLUDED: &str = "embeddings_exclude";
   ranch tenant set will --rate-per-s 50 --calls-per-day 100000
   ranch tenant set will --calls-per-day none --email will@example.org
   ranch tenant set will --profile memory --weight 4
+  ranch tenant set will --child-keys-per-hour 3000 --child-keys-max 1000
   ranch tenant set will --home-zone house
   ranch tenant set will --embeddings on --embeddings-exclude private/")]
 pub struct SetArgs {
@@ -40,6 +41,12 @@ pub struct SetArgs {
     /// Maximum requests per day, or `none` for no limit.
     #[arg(long, value_name = "N|none")]
     calls_per_day: Option<Limit<u64>>,
+    /// Maximum new child keys per hour, from 1 to 3000. A new tenant has 100.
+    #[arg(long, value_name = "N")]
+    child_keys_per_hour: Option<u64>,
+    /// Maximum valid child keys, from 1 to 1000. A new tenant has 100.
+    #[arg(long, value_name = "N")]
+    child_keys_max: Option<u64>,
     /// Share of a busy node relative to other tenants, from 1 to 1000.
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
@@ -134,6 +141,8 @@ pub async fn set(args: SetArgs) -> Result<(), CliError> {
     put("quota_mb", args.quota_mb.map(Value::from));
     put("rate_per_s", args.rate_per_s.map(Value::from));
     put("calls_per_day", args.calls_per_day.map(Value::from));
+    put("child_keys_per_hour", args.child_keys_per_hour.map(Value::from));
+    put("child_keys_max", args.child_keys_max.map(Value::from));
     put("weight", args.weight.map(Value::from));
     put("language", args.language.map(Value::from));
     put("home_zone", args.home_zone.map(Value::from));

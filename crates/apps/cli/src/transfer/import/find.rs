@@ -25,12 +25,13 @@ use ranch_http_client::api::NewTenant;
 use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_proto::coordinate::PATH_MARK;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::phext::{DEFAULT_PHEXT, PhextName};
-use ranch_sync::{ImportRules, own_data};
+use ranch_sync::names::normalized;
+use ranch_sync::{ImportRules, Objection, own_data};
 use serde::Deserialize;
 
 use super::chain::{self, Chain};
-use super::filter::Filter;
 use super::source::{Input, Source, SourceFormat};
 use super::{Format, ImportError, Problem, folder};
 use crate::error::CliError;
@@ -104,6 +105,8 @@ pub struct TenantSettings {
     quota_mb: Option<f64>,
     rate_per_s: Option<f64>,
     calls_per_day: Option<u64>,
+    child_keys_per_hour: Option<u64>,
+    child_keys_max: Option<u64>,
     weight: Option<u64>,
     language: Option<String>,
     history_s: Option<u64>,
@@ -120,6 +123,10 @@ impl TenantSettings {
 
     /// Converts the settings to a request to add the tenant.
     pub fn into_new(self) -> NewTenant {
+        // An older ranch rejects these fields, even with their defaults.
+        let unless_default = |limit: KeyLimit, value: Option<u64>| {
+            value.filter(|value| *value != u64::from(limit.default()))
+        };
         NewTenant {
             tenant_id: self.tenant_id,
             quota_mb: self.quota_mb,
@@ -127,6 +134,8 @@ impl TenantSettings {
             key: None,
             rate_per_s: self.rate_per_s,
             calls_per_day: self.calls_per_day,
+            child_keys_per_hour: unless_default(KeyLimit::PerHour, self.child_keys_per_hour),
+            child_keys_max: unless_default(KeyLimit::Valid, self.child_keys_max),
             weight: self.weight,
             language: self.language,
             history_s: self.history_s,
@@ -221,7 +230,7 @@ fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, 
     if texts || at.is_some() {
         return Ok(folder::find(dir, &list()?, scope, selection));
     }
-    let found = in_directory(dir)?;
+    let found = filtered_directory(dir, &ImportRules::read(dir, &[])?)?;
     if !found.sources.is_empty() || !found.problems.is_empty() || found.settings.is_some() {
         if phext.is_some() {
             return Err(ImportError::OnePhext { path: dir.to_owned() }.into());
@@ -239,17 +248,21 @@ fn in_any_directory(dir: &Path, selection: Selection<'_>) -> Result<FoundFiles, 
     Ok(if has_texts { folder::find(dir, &entries, scope, selection) } else { found })
 }
 
-/// Finds the files of a directory.
+/// Finds the files of a directory that a tenants file names. Git's rules do not apply to them.
 ///
 /// # Errors
 /// When the directory cannot be read.
 pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
+    filtered_directory(dir, &ImportRules::for_named_files(dir)?)
+}
+
+fn filtered_directory(dir: &Path, rules: &ImportRules) -> Result<FoundFiles, CliError> {
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = entries.map_err(CliError::file("read", dir))?;
     let mut paths: Vec<_> = entries.into_iter().map(|entry| entry.path()).collect();
     paths.sort();
     let is_archive = paths.iter().any(|path| path.ends_with(jsonl::ARCHIVE_FILE));
-    let (mut found, filter) = (FoundFiles::default(), Filter::new(dir, &[], None)?);
+    let (mut found, mut lacks_scrolls) = (FoundFiles::default(), false);
     for path in paths {
         let shown = path.display().to_string();
         let Some(file) = path.file_name().and_then(|name| name.to_str()) else {
@@ -260,8 +273,13 @@ pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
             }
             continue;
         };
-        if let Ok(Some(reason)) = path.metadata().map(|it| filter.objection(file, &it)) {
-            found.skipped.push(format!("{shown}: {reason}"));
+        let objection = path.metadata().map(|it| rules.objection(&normalized(file), &it, true));
+        if let Ok(Some(Objection { reason, .. })) = objection {
+            lacks_scrolls |= jsonl::is_phext(&path);
+            // The phext files beside such a file lack its scrolls, so nothing may be deleted.
+            let is_part = file.ends_with(jsonl::ARCHIVE_FILE);
+            let list = if is_part { &mut found.problems } else { &mut found.skipped };
+            list.push(format!("{shown}: {reason}"));
         } else if path.is_file() {
             found.add(file, shown, Input::file(path.clone()), is_archive);
         } else if path.is_dir() {
@@ -270,6 +288,7 @@ pub fn in_directory(dir: &Path) -> Result<FoundFiles, CliError> {
             found.skip_irregular(file, &shown);
         }
     }
+    found.complete &= !lacks_scrolls;
     found.separate_phexts();
     Ok(found)
 }

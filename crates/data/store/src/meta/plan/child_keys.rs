@@ -4,8 +4,9 @@
 
 use std::collections::HashSet;
 
-use ranch_proto::child_key::{self, Addition, ChildKeyError, DEPTH_MAX, KEYS_MAX};
+use ranch_proto::child_key::{self, Addition, ChildKeyError, DEPTH_MAX};
 use ranch_proto::directory::Directory;
+use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{KeyRecord, Record, Revocation, RevokeDescendant, record::Entity};
 
 use super::{Plan, Refusal, grants, put};
@@ -15,15 +16,17 @@ pub(super) fn add(
     request: &KeyRecord,
     stamp_ms: u64,
 ) -> Result<Plan, Refusal> {
-    let Addition { key, obsolete, marks } =
+    let Addition { key, obsolete, marks, tenant } =
         child_key::add(directory, request, stamp_ms).map_err(refusal)?;
     let mut plan = Plan::single(put(key.clone().into_entity()));
     // This limits the number of child keys that keep a scope. It is final, and a single server's
     // clock may be wrong, so it waits until the limit is reached.
-    if directory.keys_of(&key.tenant).filter(|it| it.parent.is_some()).count() >= KEYS_MAX {
+    let limit = directory.tenants.get(&key.tenant).map_or(0, |it| KeyLimit::Valid.of(it) as usize);
+    if directory.keys_of(&key.tenant).filter(|it| it.parent.is_some()).count() >= limit {
         plan.records.extend(expired(directory, &key.tenant, stamp_ms));
     }
     plan.records.extend(obsolete.into_iter().map(grants::removal));
+    plan.records.extend(tenant.map(Entity::Tenant).map(put));
     for id in marks {
         let earlier_ms = directory.withdrawn_keys.get(&id[..]).map_or(0, |mark| mark.revoked_ms);
         let mark = Revocation { id, revoked_ms: key.created_ms.max(earlier_ms), ..<_>::default() };
@@ -55,7 +58,7 @@ pub(super) fn revoke(
     Ok(plan)
 }
 
-/// A revoked child key loses its scope, so that all keys of a tenant fit into one restore command.
+/// A revoked child key loses its scope, so that all keys of a tenant fit into one restore request.
 /// Its role stays scoped, and so allows nothing.
 pub(crate) fn revocation(key: &KeyRecord) -> Record {
     let scope = if key.parent.is_some() { Vec::new() } else { key.scope.clone() };

@@ -221,6 +221,17 @@ pub(super) fn new_keys(
 }
 
 pub(super) fn check_key(key: &KeyRecord, owner: &str) -> Result<KeyHash, Refusal> {
+    let hash = check_identity(key, owner)?;
+    // Reject a scoped key without rules, as in a backup that an older version has processed, and
+    // the reverse. A revoked child key has no rules.
+    if key.is_scoped() == key.scope.is_empty() && !(key.revoked && key.parent.is_some()) {
+        return Err(Refusal::invalid(Code::BadKeyScope(key.key_id.clone())));
+    }
+    Ok(hash)
+}
+
+/// Checks all of a key except its scope.
+pub(super) fn check_identity(key: &KeyRecord, owner: &str) -> Result<KeyHash, Refusal> {
     let hash =
         KeyHash::from_slice(&key.hash).ok_or_else(|| Refusal::invalid(Code::BadKeyHash(())))?;
     if key.tenant != owner {
@@ -240,11 +251,6 @@ pub(super) fn check_key(key: &KeyRecord, owner: &str) -> Result<KeyHash, Refusal
     };
     if !role {
         return Err(Refusal::invalid(Code::BadKeyRole(())));
-    }
-    // Reject a scoped key without rules, as in a backup that an older version has processed, and
-    // the reverse. A revoked child key has no rules.
-    if key.is_scoped() == key.scope.is_empty() && !(key.revoked && key.parent.is_some()) {
-        return Err(Refusal::invalid(Code::BadKeyScope(key.key_id.clone())));
     }
     Ok(hash)
 }

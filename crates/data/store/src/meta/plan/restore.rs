@@ -18,7 +18,7 @@ use ranch_proto::schema::{
     RestoredFrom, Revocation, TenantRecord, record::Entity,
 };
 
-use super::keys::{check_key, remove_key};
+use super::keys::{check_identity, check_key, remove_key};
 use super::tenants::{check_tenant, find_usable, placed};
 use super::{Plan, Refusal, child_keys, put};
 
@@ -52,7 +52,7 @@ pub(super) fn begin(
     let salted = with_salts(cluster, &request.salts)?;
     let mut listed = [request.keys, request.child_keys].concat();
     revoke_forgotten(&mut listed, |mark| Some(directory.withdrawn_keys.get(mark)?.revoked_ms));
-    let mut keys = match keys(directory, &tenant.id, &listed) {
+    let mut keys = match keys(directory, &tenant.id, &listed, request.details_follow) {
         Err(Refusal { status, .. })
             if request.all_keys_or_none && status == MetaStatus::MetaExists =>
         {
@@ -68,6 +68,24 @@ pub(super) fn begin(
     records.extend(salted.filter(|_| !keys.is_empty()).map(|known| put(Entity::Cluster(known))));
     records.extend(keys);
     Ok(Plan { records, answer: Some(answer) })
+}
+
+/// Gives their labels and scopes to child keys that [`begin`] has restored without them. It has
+/// decided which keys exist and are revoked, and no key works before [`finish`].
+pub(super) fn add_details(directory: &Directory, keys: &[KeyRecord]) -> Result<Plan, Refusal> {
+    let mut plan = Plan::default();
+    for key in keys {
+        let known = directory.key_by_hash(&check_key(key, &key.tenant)?);
+        let is_restoring = find_usable(directory, &key.tenant)?.is_restoring();
+        let is_bare =
+            |it: &&KeyRecord| it.tenant == key.tenant && it.parent.is_some() && it.scope.is_empty();
+        if let Some(known) = known.filter(is_bare).filter(|_| is_restoring) {
+            let scope = if known.revoked { Vec::new() } else { key.scope.clone() };
+            let label = key.label.clone();
+            plan.records.push(put(KeyRecord { label, scope, ..known.clone() }.into_entity()));
+        }
+    }
+    Ok(plan)
 }
 
 /// Marks a restored tenant as complete, and enables it if it was enabled in the backup.
@@ -189,11 +207,20 @@ fn with_salts(cluster: &ClusterRecord, salts: &[Bytes]) -> Result<Option<Cluster
 
 /// The records of the keys in a backup, except those that this cluster has revoked. Keys that the
 /// backup has as revoked stay revoked, too, and so do the descendants of all these keys.
-fn keys(directory: &Directory, owner: &str, keys: &[KeyRecord]) -> Result<Vec<Record>, Refusal> {
+fn keys(
+    directory: &Directory,
+    owner: &str,
+    keys: &[KeyRecord],
+    details_follow: bool,
+) -> Result<Vec<Record>, Refusal> {
     let mut restored = Vec::with_capacity(keys.len());
     let mut hashes = HashSet::new();
     for key in keys {
-        let hash = check_key(key, owner)?;
+        let hash = if details_follow && key.parent.is_some() {
+            check_identity(key, owner)?
+        } else {
+            check_key(key, owner)?
+        };
         let has_ended = directory.check_return(&[hash], KeySource::Backup).is_err();
         if has_ended && directory.has_revocations() {
             continue;

@@ -98,6 +98,7 @@ pub(super) fn set(
         loss: known.loss,
         in_place: known.in_place.clone(),
         archived_revision: known.archived_revision,
+        forgotten_keys_ms: known.forgotten_keys_ms.clone(),
         ..tenant
     };
     check_restored(&tenant)?;
