@@ -1,19 +1,22 @@
 //! `ranch lock`.
 
 use std::fs;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use ranch_chaos::Ranch;
 use ranch_chaos::wait::until;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
+use tokio::time::{sleep, timeout};
 
 use crate::support::{
-    BINARY, LIMIT, assert_contains, cli, pid_of, small_ranch, stdout, text, wait_until,
+    BINARY, LIMIT, assert_contains, cli, parse_json, pid_of, small_ranch, stdout, text, wait_until,
 };
 
 #[tokio::test]
@@ -224,6 +227,70 @@ async fn a_waiter_that_is_killed_never_runs_its_command() {
     waiter.wait_with_output().await.unwrap();
     kill_process(pid_of(&holder), Signal::TERM).unwrap();
     assert_eq!(job.log_of_next_holder().await, "started\ncleaned\n");
+}
+
+#[tokio::test]
+async fn waiters_make_few_calls() {
+    let ranch = small_ranch("will").await;
+    let job = Job::new(&ranch, "queue");
+    let holder = job.start("--ttl 1h -- sh worker 0").await;
+    let calls = async || {
+        let stats = stdout(&cli(&ranch.0, &ranch.1, ["tenant", "stats", "will", "--json"]).await);
+        parse_json(&stats)["api_calls_today"].as_u64().unwrap()
+    };
+    let before = calls().await;
+    let waiter = || job.lock("--idle-timeout-s 2 -- sh -c 'echo ran >>log'").spawn().unwrap();
+    let waiters = [waiter(), waiter()];
+    assert_eq!(job.lock("--wait 6 -- true").output().await.unwrap().status.code(), Some(75));
+    let used = calls().await - before;
+    assert!(used <= 25, "three waiters have made {used} calls in 6 s");
+    kill_process(pid_of(&holder), Signal::TERM).unwrap();
+    for mut waiter in waiters {
+        // A poll that misses the release lasts longer than this.
+        let ended = timeout(Duration::from_secs(30), waiter.wait()).await;
+        assert!(ended.unwrap().unwrap().success());
+    }
+    assert_eq!(job.read("log"), "started\ncleaned\nran\nran\n");
+}
+
+#[tokio::test]
+async fn an_interrupted_claim_is_released() {
+    let ranch = small_ranch("will").await;
+    let (listener, router) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), ranch.0.addr());
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    // Each response takes two seconds, so the lock exists before its holder knows that.
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let (mut from_client, mut to_client) = client.into_split();
+            let (mut responses, mut requests) =
+                TcpStream::connect(router).await.unwrap().into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut requests).await });
+            tokio::spawn(async move {
+                let mut bytes = vec![0; 1 << 16];
+                while let Ok(length @ 1..) = responses.read(&mut bytes).await {
+                    sleep(Duration::from_secs(2)).await;
+                    let _ = to_client.write_all(&bytes[..length]).await;
+                }
+            });
+        }
+    });
+    let runs =
+        [("terminated", Signal::TERM), ("killed", Signal::KILL)].map(async |(name, signal)| {
+            let job = Job::new(&ranch, name);
+            let mut waiter = job.lock("--ttl 1h -- sh -c 'echo ran >>log'");
+            let waiter = waiter.env("RANCH_URL", &url).stdout(Stdio::piped()).spawn().unwrap();
+            let path = format!("locks/{name}");
+            let exists = async || {
+                ranch.0.client(Some(&ranch.1)).read("index", &path).await.unwrap().status == 200
+            };
+            wait_until("the claim", exists).await;
+            kill_process(pid_of(&waiter), signal).unwrap();
+            let status = waiter.wait_with_output().await.unwrap().status;
+            assert_eq!(status.signal(), Some(signal.as_raw()));
+            assert!(!exists().await, "the lock has outlived its interrupted waiter");
+            assert_eq!(job.read("log"), "");
+        });
+    join_all(runs).await;
 }
 
 #[tokio::test]

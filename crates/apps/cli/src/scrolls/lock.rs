@@ -10,11 +10,13 @@ mod descendants;
 mod guard;
 #[cfg(unix)]
 mod processes;
+mod waiter;
 #[cfg(windows)]
 mod windows;
 
 use std::ffi::OsString;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
@@ -33,11 +35,10 @@ pub use platform::is_guard;
 use platform::{StopRequests, describe_holder, parent_exit};
 #[cfg(unix)]
 use processes::Processes;
+use waiter::Waiter;
 #[cfg(windows)]
 use windows::{self as platform, Processes};
 
-/// Average time between two checks of a lock that somebody else holds.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time between two attempts to renew.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum time that an attempt to renew waits for its response.
@@ -52,6 +53,8 @@ const KILL_AFTER: Duration = Duration::from_secs(30);
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time to release the lock. It expires anyway.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum time that an interrupted waiter takes to release what it may have acquired.
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -113,7 +116,7 @@ struct Lock {
     client: PhextClient,
     name: Coordinate,
     ttl: Duration,
-    /// The revision of the scroll.
+    /// The revision of the scroll; 0 before it is acquired.
     token: u64,
     /// When the last successful request was sent.
     renewed: Instant,
@@ -129,13 +132,21 @@ pub async fn run(args: LockArgs) -> Result<(), CliError> {
         return if status == 0 { Ok(()) } else { Err(CliError::Reported { exit_status: status }) };
     }
     let (client, wait) = (phext_client(args.client)?, args.wait.map(Duration::from_secs));
-    let mut lock = tokio::select! {
-        biased;
-        () = parent_exit() => return Ok(()),
-        lock = Lock::acquire(client, args.name, ttl, wait) => lock?,
+    let mut lock = Lock { client, name: args.name, ttl, token: 0, renewed: Instant::now() };
+    let program = args.command.first().map_or_default(|it| it.display().to_string());
+    let mut requests =
+        platform::stop_requests().map_err(|source| LockError::Start { program, source })?;
+    let interruption = async {
+        tokio::select! {
+            () = parent_exit() => {}
+            () = requests.next() => {}
+        }
     };
+    if !lock.acquire(wait, interruption).await? {
+        return Err(CliError::Reported { exit_status: platform::end_as_requested(&requests) });
+    }
     let kill_after = args.kill_after.map(Duration::from_secs);
-    let outcome = supervise(&mut lock, &args.command, kill_after).await;
+    let outcome = supervise(&mut lock, &args.command, requests, kill_after).await;
     let is_lost = matches!(outcome, Err(LockError::Lost { .. }));
     // If the lock was lost, the ranch is probably unreachable, so do not wait long.
     let limit = if is_lost { RETRY_INTERVAL * 10 } else { RELEASE_TIMEOUT };
@@ -153,6 +164,7 @@ pub async fn run(args: LockArgs) -> Result<(), CliError> {
 async fn supervise(
     lock: &mut Lock,
     words: &[OsString],
+    mut requests: StopRequests,
     kill_after: Option<Duration>,
 ) -> Result<(), LockError> {
     let program = words.first().cloned().unwrap_or_default();
@@ -161,7 +173,7 @@ async fn supervise(
     let mut command = std::process::Command::new(found.unwrap_or_else(|| program.clone().into()));
     command.args(words.iter().skip(1)).env("RANCH_LOCK_TOKEN", lock.token.to_string());
     let failed = |source| LockError::Start { program: program.display().to_string(), source };
-    let (mut processes, mut requests) = platform::start(command).map_err(failed)?;
+    let mut processes = platform::start(command, &mut requests).map_err(failed)?;
     let error = tokio::select! {
         status = finish(&mut processes, &mut requests, kill_after) => return match status {
             0 => Ok(()),
@@ -218,32 +230,39 @@ fn stop_timeout(ttl: Duration) -> Duration {
 }
 
 impl Lock {
+    /// Returns false if `interruption` comes first. The lock is then not held.
     async fn acquire(
-        client: PhextClient,
-        name: Coordinate,
-        ttl: Duration,
+        &mut self,
         wait: Option<Duration>,
-    ) -> Result<Self, CliError> {
-        let began = Instant::now();
-        let mut holder = client.read(&name).await?;
-        let mut lock = Self { client, name, ttl, token: 0, renewed: began };
-        let mut has_waited = false;
-        loop {
-            if let Some(text) = holder {
-                let holder: String = String::from_utf8_lossy(&text).chars().take(100).collect();
-                let name = lock.name.to_string();
-                if wait.is_some_and(|wait| began.elapsed() >= wait) {
-                    return Err(LockError::Held { name, holder }.into());
-                }
-                if !std::mem::replace(&mut has_waited, true) {
-                    notice(&format!("waiting for {name}, which is locked by {holder:?}"));
-                }
-                sleep(POLL_INTERVAL.mul_f64(0.5 + fastrand::f64())).await;
-            } else if lock.claim().await? {
-                return Ok(lock);
+        interruption: impl Future<Output = ()>,
+    ) -> Result<bool, CliError> {
+        let mut interruption = pin!(interruption);
+        let mut waiter = Waiter::new(self.client.clone(), self.name.clone(), wait);
+        let deadline = loop {
+            tokio::select! {
+                biased;
+                () = &mut interruption => return Ok(false),
+                free = waiter.until_free() => free?,
             }
-            holder = lock.client.read(&lock.name).await?;
+            let mut claim = pin!(self.claim());
+            tokio::select! {
+                biased;
+                () = &mut interruption => {
+                    // Only the response tells whether there is a lock to release.
+                    let deadline = Instant::now() + ABANDON_TIMEOUT;
+                    let _ = timeout_at(deadline, claim).await;
+                    break deadline;
+                }
+                is_claimed = &mut claim => if is_claimed? {
+                    return Ok(true);
+                },
+            }
+        };
+        if self.token != 0 {
+            // If this fails, the lock expires by itself.
+            let _ = timeout_at(deadline, self.client.release(&self.name, self.token)).await;
         }
+        Ok(false)
     }
 
     async fn claim(&mut self) -> Result<bool, ClientError> {

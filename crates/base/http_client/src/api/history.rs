@@ -51,16 +51,16 @@ impl PhextClient {
         Ok(self.http.ask_once(&call).await?.into_body())
     }
 
-    /// The changes after a revision of the scrolls that match `pattern`. If there are none, the
+    /// The changes after a revision, or now, of the scrolls that match `pattern`. Without any, the
     /// router waits for up to `wait`. `T` has the JSON of a `PollResponse`.
     pub async fn poll<T: DeserializeOwned>(
         &self,
         pattern: &str,
-        after: u64,
+        after: impl Into<Option<u64>>,
         wait: Duration,
     ) -> Result<T, ClientError> {
         let call = self.call(Method::GET, "watch", "asking for changes").with("in", pattern);
-        let call = call.with("from", after).with("wait", wait.as_secs());
+        let call = call.with_some("from", after.into()).with("wait", wait.as_secs());
         self.http.held_for(wait).ask_json(&call).await
     }
 }

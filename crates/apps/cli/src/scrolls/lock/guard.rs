@@ -95,29 +95,48 @@ pub fn describe_holder() -> String {
     format!("process {} on {host}", parent().unwrap_or_else(getpid).as_raw_pid())
 }
 
-/// The signals that ask the guard to stop the command.
-pub struct StopRequests(Vec<unix::Signal>);
+/// The signals that ask the guard to stop the command, or to stop waiting.
+#[derive(Default)]
+pub struct StopRequests {
+    caught: Vec<(i32, unix::Signal)>,
+    last: Option<i32>,
+}
 
 impl StopRequests {
     fn catch(&mut self, signals: &[i32]) -> io::Result<()> {
         for &signal in signals {
-            self.0.push(unix::signal(SignalKind::from_raw(signal))?);
+            self.caught.push((signal, unix::signal(SignalKind::from_raw(signal))?));
         }
         Ok(())
     }
 
     pub async fn next(&mut self) {
-        select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
+        let signals = self.caught.iter_mut().map(|(_, signal)| Box::pin(signal.recv()));
+        let position = select_all(signals).await.1;
+        self.last = Some(self.caught[position].0);
     }
+}
+
+pub fn stop_requests() -> io::Result<StopRequests> {
+    let mut requests = StopRequests::default();
+    requests.catch(&[SIGINT, SIGQUIT, SIGTERM])?;
+    Ok(requests)
+}
+
+/// Ends this process by the signal that it has caught. Without one, the parent has gone, and nobody
+/// reads the returned exit status.
+pub fn end_as_requested(requests: &StopRequests) -> u8 {
+    if let Some(signal) = requests.last {
+        let _ = signal_hook::low_level::emulate_default_handler(signal);
+    }
+    1
 }
 
 /// Starts the command, and detaches the guard from the job.
 ///
 /// In a terminal, the command stays in the process group of the job, so that it can read input and
 /// gets Ctrl-C and Ctrl-Z. Otherwise it gets a group of its own.
-pub fn start(mut command: Command) -> io::Result<(Processes, StopRequests)> {
-    let mut requests = StopRequests(Vec::new());
-    requests.catch(&[SIGINT, SIGQUIT, SIGTERM])?;
+pub fn start(mut command: Command, requests: &mut StopRequests) -> io::Result<Processes> {
     #[cfg(target_os = "linux")]
     rustix::thread::set_name(NAME)?;
     let has_terminal = std::fs::File::open("/dev/tty").is_ok();
@@ -133,5 +152,5 @@ pub fn start(mut command: Command) -> io::Result<(Processes, StopRequests)> {
     // Catch these signals only after the command has started, so that it inherits which of them are
     // ignored, as under `nohup`.
     let _ = requests.catch(&[SIGHUP, SIGALRM, SIGUSR1, SIGUSR2]);
-    Ok((processes, requests))
+    Ok(processes)
 }

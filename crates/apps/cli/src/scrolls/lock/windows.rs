@@ -41,15 +41,23 @@ pub async fn parent_exit() {
     std::future::pending::<()>().await;
 }
 
-pub fn start(command: Command) -> io::Result<(Processes, StopRequests)> {
-    let requests = StopSignals::new()?;
+pub fn stop_requests() -> io::Result<StopRequests> {
+    StopSignals::new()
+}
+
+/// The exit status of an interrupted waiter.
+pub const fn end_as_requested(_: &StopRequests) -> u8 {
+    INTERRUPTED_STATUS
+}
+
+pub fn start(command: Command, _: &mut StopRequests) -> io::Result<Processes> {
     let mut limits = ExtendedLimitInfo::new();
     let job = Job::create_with_limit_info(limits.limit_kill_on_job_close())?;
     let first = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
     if let Some(handle) = first.raw_handle() {
         job.assign_process(handle as isize)?;
     }
-    Ok((Processes { first, job: Some(job), is_interrupted: false }, requests))
+    Ok(Processes { first, job: Some(job), is_interrupted: false })
 }
 
 impl Processes {
