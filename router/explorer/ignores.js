@@ -1,10 +1,11 @@
-// Applies the ignore files among the files of an upload, as a folder's first sync does. A mistyped rule
+// Decides which files of an upload stay on this computer, as a folder's first sync does. A mistyped rule
 // holds back what it evidently means. The tests share their examples with crates/apps/sync/src/privacy.
 
 /**
  * `reading` says what is wrong with a mistyped line. It is void if the folder `head` exists.
- * @typedef {{ line: number, isNegated: boolean, reading?: string, head?: string, matches: (entry: string) => boolean }} Rule
- * @typedef {{ path: string, isGit: boolean, meant: string, lines: string[] | null, exact: Rule[], typos: Rule[], working: Set<number>, folders: Set<string> }} RuleFile
+ * @typedef {{ line: number, text: string, isNegated: boolean, reading?: string, head?: string, matches: (entry: string, inCharacters?: boolean) => boolean }} Rule
+ * @typedef {{ path: string, isGit: boolean, isInRepository: boolean, meant: string, lines: string[] | null, exact: Rule[], typos: Rule[], working: Set<number>, folders: Set<string> }} RuleFile
+ * @typedef {{ file: RuleFile, entry: string, exact: Rule | undefined }} Match
  */
 
 /** Maximum length of a line that is repaired, and maximum times that one repair applies to it. */
@@ -15,20 +16,30 @@ const CLASSES = {
 	alnum: '0-9A-Za-z',
 	alpha: 'A-Za-z',
 	blank: ' \t',
+	cntrl: '\0-\x1f\x7f',
 	digit: '0-9',
+	graph: '!-~',
 	lower: 'a-z',
-	space: ' \t\r',
+	print: ' -~',
+	punct: '!-\\/:-@\\[-`\\{-~',
+	space: ' \t\n\r',
 	upper: 'A-Z',
 	xdigit: '0-9A-Fa-f'
 };
+/** A class of characters, and one of its members: a named class, a range or a character. */
+const CLASS = /\[(?:[!^]|(?![!^]))(?:\]|(?!\]))(?:\[:[^\]]*:\]|\\.|(?!\[:[^\]]*:\])[^\]\\])*\]/;
+const MEMBER = /\[:([^\]]*):\]|\\?(.)(?:-\\?(.))?/gsu;
+const encoder = new TextEncoder();
 
 /**
- * Why files stay on this computer, by their paths.
+ * Why files stay on this computer, by their paths. `named` gets the files that a `!` rule names, which
+ * may contain another service's credentials.
  * @param {Upload[]} files
  * @param {Typos} table
  * @param {boolean} diskIgnoresCase
+ * @param {Set<string>} [named]
  */
-export async function ignored(files, table, diskIgnoresCase) {
+export async function ignored(files, table, diskIgnoresCase, named = new Set()) {
 	const misnamed = new RegExp(table.file_name);
 	/** Those with the highest precedence come first. @type {Map<string, RuleFile[]>} */
 	const byFolder = new Map();
@@ -54,13 +65,16 @@ export async function ignored(files, table, diskIgnoresCase) {
 		const base = folder.split('/').at(-2) ?? '';
 		const rules = parse(lines ?? [], table, base, ignoresCase);
 		// In a repository, git's setting decides about case: `core` does not mean `Core/`.
-		if (isGit && !meant && repositories.some(it => folder.startsWith(it)))
+		const isInRepository = isGit && !meant && repositories.some(it => folder.startsWith(it));
+		if (isInRepository) {
 			rules.typos = rules.typos.filter(it => it.reading !== OTHER_CASE);
+			rules.exact = rules.exact.filter(it => !it.text.startsWith('!./'));
+		}
 		const known = byFolder.get(folder) ?? [];
-		const parsed = {path, isGit, meant, lines, ...rules, working: new Set(), folders: new Set()};
+		const seen = {working: new Set(), folders: new Set()};
+		const parsed = {path, isGit, isInRepository, meant, lines, ...rules, ...seen};
 		byFolder.set(folder, name === right ? [parsed, ...known] : [...known, parsed]);
 	}
-	if (!byFolder.size) return reasons;
 	/** Each folder of a path and the file itself, with the rule files for it, innermost first. */
 	const entries = (/** @type {string} */ path) => {
 		/** @type {[RuleFile, number][]} */
@@ -70,7 +84,7 @@ export async function ignored(files, table, diskIgnoresCase) {
 			found = [...own.map(it => /** @type {[RuleFile, number]} */ ([it, index])), ...found];
 			return found.map(([file, start]) => {
 				const entry = path.slice(start, index + name.length).normalize();
-				return {file, entry, exact: file.exact.findLast(rule => rule.matches(entry))};
+				return {file, entry, exact: lastMatch(file, entry)};
 			});
 		});
 	};
@@ -80,23 +94,72 @@ export async function ignored(files, table, diskIgnoresCase) {
 			if (entry.endsWith('/')) file.folders.add(entry);
 		}
 	}
+	const temporary = table.temporary.flatMap(text => compile(text, 0, diskIgnoresCase));
+	const copyName = new RegExp(table.copy_name, 'i');
 	for (const [path] of files) {
-		const reason = entries(path).map(objection).find(Boolean);
+		const [steps, names] = [entries(path), path.split(/(?<=\/)/)];
+		const objectionTo = (/** @type {Match[][]} */ steps) =>
+			steps.map((_, at) => objection(steps, at)).find(Boolean);
+		const asName = (/** @type {string} */ name, /** @type {number} */ at) => {
+			const own = ownersMatch(steps[at] ?? []);
+			if (
+				at >= Math.min(1, names.length - 1) &&
+				!own?.exact &&
+				temporary.some(it => it.matches(name))
+			)
+				return 'a temporary file';
+			const end = name.endsWith('/') ? '/' : '';
+			const original = originals(name.replace(/\/$/, ''), copyName)
+				.map(it => names.with(at, it + end).join(''))
+				.find(it => objectionTo(entries(it)) && !isWanted(steps, at, false));
+			return original && `it may be a copy of ${original}, which is left out`;
+		};
+		const reason = objectionTo(steps) ?? names.map(asName).find(Boolean);
 		if (reason) reasons.set(path, reason);
+		const own = ownersMatch(steps.at(-1) ?? []);
+		const namesFile = (/** @type {Rule} */ it) =>
+			it.isNegated && /(^|\/)(\\.|[^/*?[\\])*$/.test(it.text) && it.matches(own?.entry ?? '');
+		if (own?.file.exact.some(namesFile)) named.add(path);
 	}
 	return reasons;
 }
 
 /**
- * The rule that lists one entry. Git follows the innermost rule, and any ignore file suffices.
- * @param {{ file: RuleFile, entry: string, exact: Rule | undefined }[]} matches
+ * As in git, `?` and `[…]` stand for one byte. Outside a repository, a character counts too.
+ * @param {RuleFile} file @param {string} entry
  */
-function objection(matches) {
-	const top = matches.findLast(({file}) => !file.isGit && !file.meant);
-	// The owner's `!` rule with a name overrides git's rules, and those that are mistyped.
-	const isWanted = top?.exact?.isNegated && !top.file.lines?.[top.exact.line]?.includes('*');
-	let isReleased = isWanted;
-	for (const {file, entry, exact} of matches) {
+function lastMatch({exact, isInRepository}, entry) {
+	const isMeant = !isInRepository && !isAscii(entry);
+	const meant = isMeant ? exact.findLast(rule => rule.matches(entry, true)) : undefined;
+	return meant && !meant.isNegated ? meant : exact.findLast(rule => rule.matches(entry));
+}
+
+/** The match in the ignore file of the uploaded folder itself. @param {Match[]} matches */
+function ownersMatch(matches) {
+	return matches.findLast(({file}) => /^([^/]+\/)?\.ranchignore$/.test(file.path));
+}
+
+/**
+ * Whether the owner's `!` rule asks for a file that is left out because of one entry of its path. In an
+ * allow list, and if `needsName`, the rule must name that entry or something in it.
+ * @param {Match[][]} steps @param {number} at @param {boolean} needsName
+ */
+function isWanted(steps, at, needsName) {
+	return steps.map(ownersMatch).some((own, i) => {
+		const rules = own?.file.exact.filter(it => it.text !== '!*/' && it.matches(own.entry)) ?? [];
+		if (i >= at && rules.some(it => it.isNegated && !/(?<!\\)\*[^/]*\/?$/.test(it.text)))
+			return true;
+		return !needsName && rules.length > 0 && rules.every(it => it.isNegated);
+	});
+}
+
+/**
+ * The rule that lists one entry of a path. Git follows the innermost rule, and any ignore file suffices.
+ * @param {Match[][]} steps @param {number} at
+ */
+function objection(steps, at) {
+	let isReleased = false;
+	for (const {file, entry, exact} of steps[at] ?? []) {
 		const {path, lines, meant} = file;
 		if (!lines) return `${path} is not readable`;
 		if (file.isGit && isReleased) continue;
@@ -108,13 +171,32 @@ function objection(matches) {
 		const rule =
 			exact && !exact.isNegated
 				? exact
-				: file.typos.findLast(it => it.matches(entry) && counts(it));
+				: file.typos.findLast(it => (it.matches(entry) || it.matches(entry, true)) && counts(it));
 		isReleased ||= file.isGit && !!exact && !meant;
-		if (!rule || (isWanted && (meant || rule.reading) && rule.line !== top?.exact?.line)) continue;
-		const cited = `${path}:${rule.line + 1}:${lines[rule.line]}`;
+		if (!rule) continue;
 		const typo = meant ? `the file with that rule needs the name ${meant}` : rule.reading;
+		if ((file.isGit || typo) && isWanted(steps, at, !file.isGit)) continue;
+		const cited = `${path}:${rule.line + 1}:${lines[rule.line]}`;
 		return typo ? `“${cited}” seems to mean it, but ${typo}` : `ignored by ${cited}`;
 	}
+}
+
+/**
+ * The names from which a tool may have made this one. A sync's own conflict copies are public.
+ * @param {string} name @param {RegExp} copyName
+ * @returns {string[]}
+ */
+function originals(name, copyName) {
+	if (/ \(conflict \d{4}-\d\d-\d\d [\da-f]{6}[ )]/.test(name)) return [];
+	const found = [];
+	for (let [next, last] = [name, '']; next !== last; next = next.replace(copyName, '$1$2')) {
+		last = next;
+		for (let rest = next; ; rest = rest.slice('copy of '.length)) {
+			found.push(rest);
+			if (!/^copy of /i.test(rest)) break;
+		}
+	}
+	return found.slice(1);
 }
 
 /** @param {string[]} lines @param {Typos} table @param {string} base @param {boolean} ignoresCase */
@@ -162,16 +244,29 @@ function repairs(line, table, base) {
 }
 
 /**
- * A line in the syntax of `.gitignore`; nothing if it is invalid. A folder's entry ends with `/`.
+ * A line in the syntax of `.gitignore`; nothing if it is empty. A folder's entry ends with `/`.
  * @param {string} text @param {number} line @param {boolean} ignoresCase @param {string} [reading]
  * @returns {Rule[]}
  */
 function compile(text, line, ignoresCase, reading) {
 	const isNegated = text.startsWith('!');
 	const whole = text.normalize().slice(Number(isNegated)).replace(/^\.\//, '/');
+	if (!whole.replace(/^\/|\/$/g, '')) return [];
+	const fold = (/** @type {string} */ it) => (ignoresCase ? it.toLowerCase() : it);
+	const pattern = ignoresCase ? fold(whole).replaceAll('[:upper:]', '[:lower:]') : whole;
+	const [ofCharacters, ofBytes] = [expression(pattern), expression(asBytes(pattern))];
+	/** @type {Rule['matches']} */
+	const matches = (entry, inCharacters) =>
+		inCharacters ? ofCharacters.test(fold(entry)) : ofBytes.test(asBytes(fold(entry)));
+	return [{line, text, isNegated, reading, matches}];
+}
+
+/** @param {string} whole a pattern without its `!` */
+function expression(whole) {
 	const pattern = whole.replace(/^\/|\/$/g, '');
-	const escaped = (/** @type {string} */ it) => `\\u{${it.codePointAt(0)?.toString(16)}}`;
-	const tokens = /(?<=^|\/)\*\*+(?:\/|$)|\*+|\[[!^]?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|\\.?|./gsu;
+	const code = (/** @type {string} */ it) => it.codePointAt(0) ?? 0;
+	const escaped = (/** @type {string} */ it) => `\\u{${code(it).toString(16)}}`;
+	const tokens = new RegExp(`(?<=^|/)\\*\\*+(?:/|$)|\\*+|${CLASS.source}|\\\\.?|.`, 'gsu');
 	const source = pattern.replace(tokens, token => {
 		if (token === '?') return '[^/]';
 		if (token.startsWith('*')) return token.endsWith('/') ? '(?:[^/]+/)*' : '[^/]*';
@@ -181,20 +276,28 @@ function compile(text, line, ignoresCase, reading) {
 		if (!token.startsWith('[')) return escaped(token);
 		const members = token
 			.replace(/^\[[!^]?|\]$/g, '')
-			.replace(/\[:(\w+):\]/g, (all, name) => CLASSES[name] ?? all)
-			.replace(/\\(.)|[^-]/gsu, (all, inner) => escaped(inner ?? all));
+			.replace(MEMBER, (_, name, first, last = first) => {
+				if (name !== undefined) return Object.hasOwn(CLASSES, name) ? (CLASSES[name] ?? '') : '';
+				return `${escaped(first)}-${escaped(code(last) < code(first) ? first : last)}`;
+			});
 		return `(?!/)[${/^\[[!^]/.test(token) ? '^' : ''}${members}]`;
 	});
 	const start = /\/./.test(whole) ? '^' : '(?:^|/)';
 	const rest = /(^|\/)\*\*+$/.test(pattern) ? '.*' : '';
 	const end = whole.endsWith('/') ? '/' : '/?';
-	try {
-		const flags = ignoresCase ? 'sui' : 'su';
-		const expression = new RegExp(`${start}${source}${rest}(?<=[^/])${end}$`, flags);
-		return pattern ? [{line, isNegated, reading, matches: entry => expression.test(entry)}] : [];
-	} catch {
-		return [];
-	}
+	return new RegExp(`${start}${source}${rest}(?<=[^/])${end}$`, 'su');
+}
+
+/** @param {string} text */
+function isAscii(text) {
+	return /^\p{ASCII}*$/u.test(text);
+}
+
+/** A character for each byte of a text in UTF-8. @param {string} text */
+function asBytes(text) {
+	return isAscii(text)
+		? text
+		: Array.from(encoder.encode(text), it => String.fromCharCode(it)).join('');
 }
 
 /** The text of a file in UTF-8, or in UTF-16 with a mark; `null` if it is not readable. @param {Blob} file */

@@ -5,8 +5,10 @@ import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
 import {bytes, count, h, plural} from './dom.js';
 import {decode} from './encodings.js';
+import {check, checkPhext} from './files.js';
 import {ignored} from './ignores.js';
 import {load, loadJson} from './load.js';
+import {asFolder} from './names.js';
 import {rewordResult, store} from './transfer.js';
 
 /** Limits of one batch. A larger file is sent by itself. */
@@ -15,6 +17,8 @@ const [BATCH_FILES, BATCH_BYTES] = [200, 1 << 20];
 const WHOLE_BYTES_MAX = 64 << 20;
 /** Maximum rows in each list of a report. */
 const ROWS_MAX = 500;
+/** The name that the form suggests in an empty tenant. */
+const FIRST_PHEXT = 'notes';
 const NOT_UTF8 =
 	'These notes are not in UTF-8, so they were stored as files, which cannot be edited or searched. Save them as UTF-8, and upload them again:';
 
@@ -23,7 +27,7 @@ const isPhextFile = (/** @type {Upload} */ [path]) => /\.phext$/i.test(path);
 
 /**
  * @param {App} app
- * @param {string} p
+ * @param {string} p '' to ask for it
  * @param {string} opened the open folder, if any
  * @param {Upload[]} chosen
  * @param {Job} job
@@ -31,25 +35,29 @@ const isPhextFile = (/** @type {Upload} */ [path]) => /\.phext$/i.test(path);
 export async function upload(app, p, opened, chosen, job) {
 	const client = app.client.within(job);
 	const isWanted = () => !job.isCancelled && client.scope === app.client.scope;
-	const folder = opened || (await job.until(app.names(p).home()));
+	const known = p ? [] : (await job.until(app.state.phexts())).results.map(phext => phext.p);
+	// Of several phexts, none is more likely than the others.
+	const likely = p || (known.length > 1 ? '' : (known[0] ?? FIRST_PHEXT));
+	const folder = opened || (likely && (await job.until(app.names(likely).home())));
+	const place = {p: likely, folder, choices: p ? null : known};
 	if (!isWanted()) return;
-	if (!chosen.some(isPhextFile)) return askForFolder(app, p, folder, chosen);
+	if (!chosen.some(isPhextFile)) return askForFolder(app, place, chosen);
 	const {examine, offer} = await load('importer.js');
 	const {files, secrets} = await sift(client, chosen);
 	job.progress('Reading the phext files …');
 	const {phexts, remarks} = await examine(files.filter(isPhextFile), secrets);
-	const {results} = await client.json('list', {params: {p, limit: 1}});
+	const isEmpty = p && !(await client.json('list', {params: {p, limit: 1}})).results.length;
 	if (!isWanted()) return;
 	const [first] = phexts;
-	if (!first) return askForFolder(app, p, folder, chosen, remarks);
+	if (!first) return askForFolder(app, place, chosen, remarks);
 	// The user may have begun this phext for the file. Any other phext keeps its coordinates free.
-	if (phexts.length === 1 && !results.length) first.name = p;
+	if (phexts.length === 1 && isEmpty) first.name = p;
 	const loaded = new Set(phexts.map(({path}) => path));
 	const others = chosen.filter(([path]) => !loaded.has(path));
 	offer(app, phexts, {
-		asFiles: () => askForFolder(app, p, folder, chosen),
+		asFiles: () => askForFolder(app, place, chosen),
 		done: (title, skipped, into) => {
-			if (others.some(isVisible)) askForFolder(app, p, folder, others, remarks);
+			if (others.some(isVisible)) askForFolder(app, place, others, remarks);
 			else app.go({p: into, address: first.scrolls[0]?.c});
 			report(app, title, skipped);
 		}
@@ -66,7 +74,9 @@ async function sift(client, chosen) {
 	const secrets = await client.secrets();
 	const own = [...(await secrets.folders(visible))];
 	const typos = await loadJson('typos.json');
-	const listed = await ignored(chosen, typos, !/Linux/.test(navigator.platform));
+	/** @type {Set<string>} */
+	const named = new Set();
+	const listed = await ignored(chosen, typos, !/Linux/.test(navigator.platform), named);
 	/** @type {Map<string, string>} */
 	const leftOut = new Map(own.map(([inner, what]) => [inner || '/', what]));
 	const files = visible.filter(([path]) => {
@@ -75,17 +85,18 @@ async function sift(client, chosen) {
 		if (reason) leftOut.set(path, reason);
 		return !reason;
 	});
-	return {files, leftOut, secrets};
+	const released = new Set(files.filter(([path]) => named.has(path)).map(([, file]) => file));
+	return {files, leftOut, secrets, released};
 }
 
 /**
  * @param {App} app
- * @param {string} p
- * @param {string} folder
+ * @param {{ p: string, folder: string, choices: string[] | null }} place with `choices`, the form
+ *   also asks for the phext
  * @param {Upload[]} chosen
  * @param {string[]} remarks
  */
-function askForFolder(app, p, folder, chosen, remarks = []) {
+function askForFolder(app, {p: likely, folder, choices}, chosen, remarks = []) {
 	const visible = chosen.filter(isVisible);
 	const size = visible.reduce((sum, [, file]) => sum + file.size, 0);
 	/** Reasons by path. @type {Map<string, string>} */
@@ -101,10 +112,19 @@ function askForFolder(app, p, folder, chosen, remarks = []) {
 		visible.length < chosen.length
 			? 'Hidden files and folders are left out, and so is what .ranchignore or .gitignore lists.'
 			: '';
+	const phext = {
+		name: 'p',
+		label: 'Into the phext',
+		value: likely,
+		required: true,
+		suggestions: Object.fromEntries(choices?.map(name => [name, '']) ?? []),
+		hint: 'A new name begins a new phext.'
+	};
 	ask({
 		title: `Upload ${plural(visible.length, 'file')}, ${bytes(size)}`,
 		text: [...remarks, hidden].join(' ').trim(),
 		fields: [
+			...(choices ? [phext] : []),
 			{
 				name: 'folder',
 				label: 'Into the folder',
@@ -114,10 +134,12 @@ function askForFolder(app, p, folder, chosen, remarks = []) {
 			{name: 'overwrite', label: 'Replace notes that exist', type: 'checkbox'}
 		],
 		action: 'Upload',
-		run: async ({folder: typed = '', overwrite}, job) => {
-			const into = typed.replace(/^\/+/, '').replace(/([^/])$/, '$1/');
+		run: async ({p = likely, folder: typed = '', overwrite}, job) => {
+			checkPhext(p, 'p');
+			const into = asFolder(typed);
+			check(`${into}note`, 'folder');
 			const client = app.client.within(job);
-			const {files, leftOut, secrets} = await sift(client, chosen);
+			const {files, leftOut, secrets, released} = await sift(client, chosen);
 			const {file_max_bytes: bytesMax} = await client.json('identity');
 			while (done.length < files.length) {
 				const counted = `${count(done.length)} of ${plural(files.length, 'file')}`;
@@ -131,14 +153,17 @@ function askForFolder(app, p, folder, chosen, remarks = []) {
 						return !i || total <= BATCH_BYTES;
 					})
 					.map(([path, file]) => [into + path, file]);
-				const options = {overwrite: !!overwrite, secrets, skipped, bytesMax, job};
+				const options = {overwrite: !!overwrite, secrets, released, skipped, bytesMax, job};
 				await send(client, p, batch, options, more => job.progress(`${counted}, ${more} …`));
 				done.push(...batch);
 			}
 			const stored = done.filter(([path]) => !skipped.has(path));
 			const title = `Uploaded ${count(stored.length)} of ${plural(visible.length, 'file')}`;
 			const unreadable = await notInUtf8(stored);
-			return () => report(app, title, new Map([...skipped, ...leftOut]), unreadable);
+			return () => {
+				if (choices && stored.length && !job.isCancelled) app.go({p});
+				report(app, title, new Map([...skipped, ...leftOut]), unreadable);
+			};
 		}
 	});
 }
@@ -189,10 +214,11 @@ function report(app, title, skipped, unreadable = []) {
  * @param {Client} client
  * @param {string} p
  * @param {Upload[]} files
- * @param {{ overwrite: boolean, secrets: Secrets, skipped: Map<string, string>, bytesMax: number, job: Job }} options
+ * @param {{ overwrite: boolean, secrets: Secrets, released: Set<Blob>, skipped: Map<string, string>, bytesMax: number, job: Job }} options
  * @param {(text: string) => void} tell
  */
-async function send(client, p, files, {overwrite, secrets, skipped, bytesMax, job}, tell) {
+async function send(client, p, files, options, tell) {
+	const {overwrite, secrets, released, skipped, bytesMax, job} = options;
 	const params = {tenant: client.tenant};
 	/** @type {(path: string, status: number, error: string) => unknown} */
 	const skip = (path, status, error) =>
@@ -202,7 +228,8 @@ async function send(client, p, files, {overwrite, secrets, skipped, bytesMax, jo
 		const address = literal(path);
 		try {
 			const isTooLarge = file.size > Math.max(bytesMax, WHOLE_BYTES_MAX);
-			const obstacle = isTooLarge ? 'too large' : await secrets.inBlob(path, file);
+			const known = released.has(file) ? secrets.withoutGuesses() : secrets;
+			const obstacle = isTooLarge ? 'too large' : await known.inBlob(path, file);
 			if (obstacle) skipped.set(path, obstacle);
 			else if (file.size > BATCH_BYTES) {
 				const progress = (/** @type {number} */ sent) =>

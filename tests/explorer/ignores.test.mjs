@@ -1,7 +1,10 @@
 // The ignore rules of an upload. crates/apps/sync/tests/sync/typos.rs checks the same examples.
 
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { ignored } from '../../router/explorer/ignores.js';
 
@@ -66,4 +69,55 @@ test('rules may be saved as on Windows or an old Mac', async () => {
       await check({ '.ranchignore': bytes }, ['a.md'], ['b.md']);
   }
   await check({ '.ranchignore': 'Süd/' }, ['Su\u0308d/a.md'], []);
+});
+
+test('copies, temporary files and `!` rules mean what they mean to a sync', async () => {
+  for (const [rules, held, uploaded] of examples.folders) await check(rules, held, uploaded);
+});
+
+test('only a rule that names a file releases its credentials', async () => {
+  for (const [rule, path, isReleased] of examples.credentials) {
+    const named = new Set();
+    /** @type {Upload[]} */
+    const files = [
+      ['vault/.ranchignore', new File([rule], '')],
+      [`vault/${path}`, new File([], '')],
+    ];
+    await ignored(files, table, false, named);
+    assert.equal(named.has(`vault/${path}`), isReleased, rule);
+  }
+});
+
+test('random rules list what git lists', async (t) => {
+  const folder = await mkdtemp(join(tmpdir(), 'ranch-rules-'));
+  t.after(() => rm(folder, { recursive: true }));
+  const options = { cwd: folder, env: { PATH: process.env.PATH, GIT_CONFIG_NOSYSTEM: '1' } };
+  execFileSync('git', ['init', '-q'], options);
+  /** @type {{ parts: string[], names: string[] }} */
+  const { parts, names } = examples.random;
+  const paths = [...names, ...names.map((it) => `d/${it}`), ...names.map((it) => `é/d/${it}`)];
+  let seed = 1;
+  const below = (/** @type {number} */ end) => {
+    seed = (seed * 48271) % 2147483647;
+    return seed % end;
+  };
+  const part = () => parts[below(parts.length)];
+  const rule = () => ['', '', '!'][below(3)] + Array.from({ length: 1 + below(3) }, part).join('');
+  for (let round = 0; round < Number(process.env.RANCH_RULE_FILES ?? 100); round += 1) {
+    const rules = Array.from({ length: 1 + below(4) }, rule).join('\n');
+    // Before release 2.52, git lets such stars match slashes, against its manual.
+    if (/[^/*\n!]\*\*+\//.test(rules)) continue;
+    await writeFile(join(folder, '.gitignore'), rules);
+    const words = ['check-ignore', '--stdin', '-z'];
+    const { stdout } = spawnSync('git', words, { ...options, input: paths.join('\0') });
+    const listed = new Set(stdout.toString().split('\0'));
+    /** @type {Upload[]} */
+    const files = ['.gitignore', '.git/config', ...paths].map((it) => [it, new File([rules], '')]);
+    const reasons = await ignored(files, table, false);
+    for (const path of paths) {
+      const reason = reasons.get(path) ?? '';
+      const isListed = listed.has(path) ? !!reason : reason.startsWith('ignored by');
+      assert.equal(isListed, listed.has(path), `${JSON.stringify(rules)}: ${path}`);
+    }
+  }
 });

@@ -9,8 +9,10 @@ type Editor = import('../../router/explorer/editor.js').Editor;
 type Files = import('../../router/explorer/files.js').Files;
 type Job = import('../../router/explorer/action.js').Job;
 type Names = import('../../router/explorer/names.js').Names;
+type SearchView = import('../../router/explorer/search.js').SearchView;
 type Secrets = import('../../router/explorer/secrets.js').Secrets;
 type SpaceView = import('../../router/explorer/space.js').SpaceView;
+type State = import('../../router/explorer/state.js').State;
 type Traffic = import('../../router/explorer/charts.js').Traffic;
 
 /** The modules that are loaded on demand. */
@@ -21,6 +23,10 @@ interface Modules {
   'cluster.js': typeof import('../../router/explorer/cluster.js');
   'completion.js': typeof import('../../router/explorer/completion.js');
   'conflicts.js': typeof import('../../router/explorer/conflicts.js');
+  'cubes.js': typeof import('../../router/explorer/cubes.js');
+  'deletion.js': typeof import('../../router/explorer/deletion.js');
+  'help.js': typeof import('../../router/explorer/help.js');
+  'search.js': typeof import('../../router/explorer/search.js');
   'deleted.js': typeof import('../../router/explorer/deleted.js');
   'history.js': typeof import('../../router/explorer/history.js');
   'diff.js': typeof import('../../router/explorer/diff.js');
@@ -41,8 +47,8 @@ interface App {
   client: Client;
   media: import('../../router/explorer/media.js').Media;
   permissions: import('../../router/explorer/permissions.js').Permissions;
-  watch: import('../../router/explorer/watch.js').Watch;
-  /** Announces something that happened. */
+  state: State;
+  /** Announces something that happened, as soon as the panels show it. */
   say(text: string, action?: Node): void;
   drafts: Drafts;
   go(route: Partial<Route>, how?: 'push' | 'replace' | 'step'): void;
@@ -51,7 +57,6 @@ interface App {
   focusSearch(): void;
   href(p: string, address: string, params?: Record<string, string>): string;
   names(p: string): Names;
-  phexts(): Promise<string[]>;
   unsaved(): Editor[];
   /** Opens a scroll in the editor. */
   write(p: string, address: string): void;
@@ -67,6 +72,26 @@ interface Route {
   address: string;
   /** `tenant`, `at`, `find`, `heading`, `zoom`, and those of a search or of the console. */
   params: Record<string, string>;
+}
+
+/** A part of the page that derives from the state. */
+interface Panel {
+  /** While it is not in the document, the panel stays outdated. */
+  element?: Element;
+  /** Notes a change, and returns whether the panel may depend on it. */
+  concerns(change: Change): boolean;
+  /** Shows the present state. After a temporary `Refusal`, it is called again. */
+  refresh(): unknown;
+  /** Whether that needs no request. */
+  isLocal?: boolean;
+}
+
+interface WatchListener {
+  changed(change: Change): void;
+  /** `problem` says why the server refuses the watch. */
+  connected(status: 'waiting' | 'live' | 'off', problem: string): void;
+  /** Changes up to this revision may be missing. */
+  skipped(revision: number): void;
 }
 
 // Requests.
@@ -88,7 +113,7 @@ type RangeRequest = (
 
 type ScopeRule = { p?: string; in?: string; role?: string };
 
-type Permission = { write: boolean; scoped: boolean };
+type Permission = { write: boolean; scoped: boolean; isGuess?: boolean };
 
 interface RequestOptions {
   /** Without `tenant`, an administrator's request is about the tenant on the screen. */
@@ -129,6 +154,10 @@ interface Field {
   value?: string | number | null;
   required?: boolean;
   isReadOnly?: boolean;
+  /** Whether it appears only when an error names it. */
+  isHidden?: boolean;
+  /** Whether a number must be an integer. */
+  isWhole?: boolean;
   hint?: string;
   /** The values to choose from, with their labels. */
   options?: Record<string, string>;
@@ -139,15 +168,21 @@ interface Question {
   title: string;
   text?: string;
   fields?: (Field | HTMLElement)[];
-  /** A name that the user has to type, for an action that cannot be undone. */
+  /** A name that the user has to type, for a far-reaching action. */
   confirm?: string;
   /** The label of the button. Without it, the dialog only informs. */
   action?: string;
+  /** The label of the other button, where "Cancel" would be ambiguous. */
+  dismissal?: string;
   isDangerous?: boolean;
   /** Messages for this form, by the code of an error. */
   errors?: Record<string, string>;
   /** Follows the fields. The action is only possible while the preview succeeds. */
-  preview?(values: Values, isCurrent: () => boolean, job: Job): Promise<Node | null>;
+  preview?(
+    values: Values,
+    isCurrent: () => boolean,
+    job: Job,
+  ): Promise<Node | import('../../router/explorer/dialogs.js').Futile | null>;
   /** May return a function, which is called after the dialog has closed. */
   run?(values: Values, job: Job): Promise<unknown>;
 }
@@ -155,6 +190,7 @@ interface Question {
 // Phexts.
 
 type Phext = { p: string; scrolls: number; bytes: number; revision: number; modified: string };
+type PhextPage = { results: Phext[]; next?: string | null };
 type Order = 'name' | 'scrolls' | 'bytes' | 'modified';
 type Result = {
   p: string;
@@ -164,7 +200,7 @@ type Result = {
   passage?: { heading?: string };
   similarity?: number;
 };
-type PlannedChange = { c: string; change: string };
+type PlannedChange = { c: string; change: string; href?: string };
 type Upload = [path: string, file: File];
 type PhextScroll = { c: string; text: string };
 /** `path` is that of its file. */
@@ -238,6 +274,8 @@ interface Change {
   bytes: number;
   modified: string;
   cause?: Version['cause'];
+  folder_move?: { from: string; to: string };
+  undo_at?: number;
   key_id?: string;
 }
 
@@ -277,8 +315,6 @@ type NoteAddress = { tenant: string; p: string; address: string };
 interface Saved {
   revision: number;
   text: string;
-  /** The address at which the edit began, if the note has moved since. */
-  movedFrom?: string;
   isMerged?: boolean;
   /** Whether the stored text may have more than `text`. */
   mayDiffer?: boolean;
@@ -434,19 +470,26 @@ interface Overview {
 /** The contents of typos.json. A repair has a description, an expression and its replacement. */
 interface Typos {
   file_name: string;
+  copy_name: string;
+  temporary: string[];
   repairs: [string, string, string][];
+}
+
+interface SecretRule {
+  what: string;
+  guess?: boolean;
+  whole?: boolean;
+  pattern: string;
+  unless?: string[];
+  context?: string;
+  name?: string;
+  except?: string;
 }
 
 /** The contents of secrets.json. */
 interface SecretRules {
-  placeholder: string;
-  contents: {
-    what: string;
-    guess?: boolean;
-    pattern: string;
-    context?: string;
-    name?: string;
-    except?: string;
-  }[];
+  escape: string;
+  placeholders: Record<string, string>;
+  contents: SecretRule[];
   folders: { what: string; file: string; pattern: string; parent_file?: string }[];
 }

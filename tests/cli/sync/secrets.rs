@@ -150,7 +150,7 @@ async fn downloads_are_private_and_keep_syncing_if_git_ignores_them() {
 }
 
 #[tokio::test]
-async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
+async fn an_import_leaves_out_what_git_ignores() {
     let setup = Setup::new().await;
     save(&setup.a, "d/.gitignore", "*.txt\n*.json");
     for (path, mode) in [("d/a.txt", 0o644), ("d/own.txt", 0o600), ("d/credentials.json", 0o644)] {
@@ -158,18 +158,48 @@ async fn an_import_leaves_out_ignored_files_only_if_they_look_sensitive() {
         fs::set_permissions(setup.a.join(path), fs::Permissions::from_mode(mode)).unwrap();
     }
     save(&setup.a, "sum", "5a".repeat(32));
+    save(&setup.a, "a.md", "public");
     let notices = setup.notices("ranch import . --at x/").await;
-    assert_eq!(setup.paths().await, ["x/d/a.txt"]);
+    assert_eq!(setup.paths().await, ["x/a.md"]);
+    assert!(notices.contains("a.txt: git ignores it (d/.gitignore:1:*.txt)"), "{notices}");
     let rules = notices.lines().filter_map(|line| Some(line.split_once(".ranchignore: ")?.1));
     save(&setup.a, ".ranchignore", rules.collect::<Vec<_>>().join("\n"));
     setup.notices("ranch import . --at x/").await;
-    assert_eq!(setup.paths().await.len(), 4);
+    assert_eq!(setup.paths().await.len(), 5);
+    save(&setup.a, "d/b.md", "public");
     setup.notices("ranch import d --at u/; echo '[a' > .ranchignore; ranch import d --at v/").await;
-    assert_eq!(setup.paths().await.len(), 6, "the rules of an unsynced parent have applied");
+    assert_eq!(setup.paths().await.len(), 7, "the rules of an unsynced parent have applied");
     setup.notices("rm sum; echo > .ranchignore; ranch sync . s/").await;
     setup.notices("echo '!credentials.json' > d/.ranchignore; ranch import d --at y/").await;
     let paths = setup.paths().await;
     assert!(!paths.iter().any(|it| it == "y/credentials.json"), "an inner rule has released it");
+}
+
+#[tokio::test]
+async fn a_git_ignored_source_is_imported_and_its_scrolls_are_spared() {
+    let setup = Setup::new().await;
+    save(&setup.a, ".git/HEAD", "main");
+    save(&setup.a, ".gitignore", "Diary/\nout/\nown.phext");
+    save(&setup.a, "Diary/.gitignore", "*.log");
+    let built = (0..11).map(|number| format!("out/{number}.js"));
+    for path in built.chain(["a.md", "Diary/b.md", "Diary/c.log"].map(str::to_owned)) {
+        save(&setup.a, &path, &path);
+    }
+    let script = "ranch import Diary --at i/Diary/; ranch write i/Diary/old.md old
+        ranch write i/gone.md gone; ranch import . --at i/ --replace --allow-secrets";
+    let notices = setup.notices(script).await;
+    assert!(notices.contains("out, with 11 files: git ignores it"), "{notices}");
+    assert_eq!(setup.paths().await, ["i/Diary/b.md", "i/Diary/old.md", "i/a.md"]);
+    // The same holds inside a synced folder, and for a single file.
+    let script = "ranch sync . s/; ranch import Diary --at j/; ranch import out/1.js --at k";
+    setup.notices(script).await;
+    let mut paths = setup.paths().await;
+    paths.retain(|path| path.starts_with(['j', 'k']));
+    assert_eq!(paths, ["j/b.md", "k"]);
+    save(&setup.a, "texts/own.phext", "private");
+    save(&setup.a, "texts/shared.phext", "public");
+    assert!(setup.notices("ranch import texts").await.contains("own.phext: git ignores it"));
+    assert!(refusal(&setup.shell("ranch list --phext own").await).contains("no phext"));
 }
 
 #[tokio::test]
@@ -203,7 +233,7 @@ async fn an_import_leaves_out_what_ignore_files_list() {
     assert!(refusal(&setup.shell("ranch import . --at k/").await).contains("line 1 of"));
     let mut paths = setup.paths().await;
     paths.retain(|path| !path.starts_with("s/"));
-    assert_eq!(paths, ["i/a.md", "i/a.md~", "i/d/c.md", "j/a.md", "j/a.md~"]);
+    assert_eq!(paths, ["i/a.md", "i/d/c.md", "j/a.md"]);
 }
 
 #[tokio::test]
@@ -216,7 +246,7 @@ async fn a_sync_and_an_import_follow_the_repository_and_say_why() {
         save(a, path, path);
     }
     setup.notices("ranch sync docs s/; rm .git/info/exclude; ranch import docs --at i/").await;
-    assert_eq!(setup.paths().await, ["i/a.log", "i/a.md", "s/a.md"]);
+    assert_eq!(setup.paths().await, ["i/a.md", "s/a.md"]);
     save(a, "docs/new.md", "new");
     for (path, answer) in [
         ("a.log", "add this line to .ranchignore: !/a.log\nrule: ../.gitignore:2:*.log\n"),

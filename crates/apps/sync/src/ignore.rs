@@ -6,48 +6,15 @@ use ranch_api::secrets::Secrets;
 use ranch_platform::text_file;
 
 use crate::error::SyncError;
+use crate::name_table::TABLE;
 use crate::names::{self, IGNORE_FILE, Naming};
 use crate::patterns::{self, Patterns};
 
-/// Temporary files of editors, browsers and operating systems, and the vault marker. These rules
-/// come first, so `!` overrides them.
-const DEFAULTS: &str = ".DS_Store
-Icon[\r]
-.Spotlight-V100/
-.fseventsd/
-.Trashes/
-$RECYCLE.BIN/
-._*
-Thumbs.db
-desktop.ini
-lost+found/
-*~
-.*.sw[a-p]
-.#*
-\\#*#
-~$*
-.~lock.*#
-.goutputstream-*
-*___jb_???___
-*.crswap
-*.kate-swp
-lu*.tmp
-~*.tmp
-*.*.tmp
-*.*.tmp[-_.0-9]*
-*.tmp.[0-9]*
-.fuse_hidden*
-.nfs????????*
-*.crdownload
-*.opdownload
-*.*.part
-*.*.download/
-.ranch-vault";
-
-/// For disks that respect case, and that ignore it. Every scan parses the ignore file again.
-static DEFAULT_PATTERNS: [LazyLock<Patterns>; 2] = [
-    LazyLock::new(|| Patterns::built_in(DEFAULTS.lines(), false)),
-    LazyLock::new(|| Patterns::built_in(DEFAULTS.lines(), true)),
+/// The temporary files, for disks that respect case and that ignore it. These rules come first, so
+/// `!` overrides them.
+static DEFAULTS: [LazyLock<Patterns>; 2] = [
+    LazyLock::new(|| Patterns::built_in(TABLE.temporary.iter().map(String::as_str), false)),
+    LazyLock::new(|| Patterns::built_in(TABLE.temporary.iter().map(String::as_str), true)),
 ];
 
 #[derive(Debug)]
@@ -57,6 +24,8 @@ pub struct Ignore {
     ignored: Patterns,
     /// The rules with `!` that name an entry in particular, without their `!`.
     included: Patterns,
+    /// The rules with `!` whose last name has no wildcard, without their `!`.
+    named: Patterns,
     /// All rules with `!`, without their `!`.
     exceptions: Patterns,
     /// The file's rules without `!`.
@@ -86,21 +55,22 @@ impl Ignore {
             Patterns::parse(lines, naming, |_, _| {}).map_err(too_large)
         };
         Ok(Self {
-            defaults: &DEFAULT_PATTERNS[usize::from(naming.ignores_case)],
+            defaults: &DEFAULTS[usize::from(naming.ignores_case)],
             ignored: ignored.map_err(too_large)?,
             included: select(|line| line.strip_prefix('!').filter(|it| is_specific(it)))?,
+            named: select(|line| line.strip_prefix('!').filter(|it| patterns::ends_with_name(it)))?,
             exceptions: select(|line| line.strip_prefix('!').filter(|it| it.trim_end() != "*/"))?,
             exclusions: select(|line| (!line.starts_with('!')).then_some(line))?,
             text: text.to_string(),
         })
     }
 
-    /// Whether a rule with `!` asks for a file, although a `.gitignore` or a heuristic leaves out
-    /// `entry`, which is the file or one of its folders.
+    /// Whether a rule with `!` asks for a file, although another rule leaves out `entry`, which is
+    /// the file or one of its folders.
     ///
     /// In an allow list such as `*` and `!*.json`, the `!` only takes back the other rule. There, a
     /// rule must name the entry, or something in it.
-    pub fn overrides(&self, path: &str, entry: &str) -> bool {
+    fn overrides(&self, path: &str, entry: &str) -> bool {
         names::prefixes_of(path).any(|it| {
             let is_folder = it != path;
             self.exceptions.lists(it, is_folder)
@@ -109,9 +79,10 @@ impl Ignore {
         })
     }
 
-    /// The secrets that keep a file from being uploaded.
+    /// The secrets that keep a file from being uploaded. Only a rule that names the file itself
+    /// waives any: whoever releases a folder or `*.md` does not think of credentials.
     pub fn secrets_for(&self, path: &str, all: &Secrets) -> Secrets {
-        if self.overrides(path, path) { all.without_guesses() } else { all.clone() }
+        if self.named.lists(path, false) { all.without_guesses() } else { all.clone() }
     }
 
     /// Whether a file, or one of its folders, is ignored.
@@ -147,7 +118,7 @@ impl Ignore {
     pub(crate) fn default_against(&self, path: &str) -> Option<String> {
         let entry = names::prefixes_of(path).find(|entry| self.matches(entry, *entry != path))?;
         let (_, index) = self.defaults.find(entry, entry != path)?;
-        Some(format!("built in:{}", DEFAULTS.lines().nth(index)?))
+        Some(format!("built in:{}", TABLE.temporary.get(index)?))
     }
 
     /// The rule with `!` that matches a file or one of its folders.
@@ -217,5 +188,5 @@ impl PartialEq for Ignore {
 fn is_specific(pattern: &str) -> bool {
     let pattern = pattern.trim_end().trim_end_matches('/');
     let pattern = pattern.strip_prefix("./").unwrap_or(pattern);
-    names::is_hidden(pattern) || !names::file_name(pattern).contains('*')
+    names::is_hidden(pattern) || !names::file_name(pattern).replace("\\*", "").contains('*')
 }

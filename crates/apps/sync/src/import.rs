@@ -1,4 +1,5 @@
-//! The [privacy decision](crate::privacy) for an import, which leaves out only private files.
+//! The [privacy decision](crate::privacy) for an import. It leaves out what a sync of the source
+//! would, and what the synced folders around and inside the source leave out.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -11,72 +12,55 @@ use crate::disk::{self, Disk};
 use crate::error::SyncError;
 use crate::names::{self, IGNORE_FILE};
 use crate::patterns::exception_for;
-use crate::privacy::{Facts, Privacy, Reason};
+use crate::privacy::{Facts, Privacy, Reason, Verdict};
 use crate::protection::Protection;
 use crate::selection::Selection;
 use crate::state::State;
 
-pub struct ImportRules {
+/// The rules of the [ruling folder](Disk::ruling_folder), and then those of folders further in.
+pub struct ImportRules(Vec<FolderRules>);
+
+/// Why a file is left out.
+pub struct Objection {
+    /// The file, or the folder to which the reason applies, as a path within the source.
+    pub entry: String,
+    /// It includes the way to import the entry.
+    pub reason: String,
+}
+
+struct FolderRules {
     privacy: Privacy,
-    /// The path from the [folder with the rules](Disk::ruling_folder), empty or ending with `/`.
+    /// The paths from the folder to the source, and from the source to the folder. At least one is
+    /// empty, and the other ends with `/`.
     way: String,
-    /// That folder as messages name it; empty if it is the imported one.
+    prefix: String,
+    /// The folder as messages name it; empty if it is the source.
     place: String,
-    /// The rules of each synced folder further in, with its path from that folder and a `/`.
-    inner: Vec<(String, Self)>,
+    /// Whether the user has asked for files by name, although git may ignore them.
+    is_named: bool,
 }
 
 impl ImportRules {
     /// Reads the rules for these paths. In a synced folder, they include what the sync remembers.
     pub fn read(folder: &Path, paths: &[String]) -> Result<Self, SyncError> {
-        let full = dunce::canonicalize(folder).map_err(SyncError::file("open", folder))?;
-        let top = Disk::ruling_folder(&full).unwrap_or(&full);
-        let (mut way, mut place) = (String::new(), String::new());
-        for word in full.iter().skip(top.iter().count()) {
-            way.push_str(&names::normalized(&word.to_string_lossy()));
-            way.push('/');
-            place = top.join("").display().to_string();
-        }
-        let paths: Vec<_> = paths.iter().map(|path| format!("{way}{path}")).collect();
-        let mut rules = Self::load(top, way, place, paths.iter().map(String::as_str))?;
+        let source = dunce::canonicalize(folder).map_err(SyncError::file("open", folder))?;
+        let top = Disk::ruling_folder(&source).unwrap_or(&source);
+        let mut outer = FolderRules::read(top, &source, paths)?;
+        outer.is_named = top != source && outer.privacy.decide_for_new_note(&outer.way).is_some();
+        // The source's own rules then say what git would ignore in it.
+        let own = outer.is_named.then(|| source.clone());
         let folders: BTreeSet<_> = paths.iter().flat_map(|path| names::folders_of(path)).collect();
-        for name in folders.into_iter().filter(|it| Disk::was_synced(&top.join(it))) {
-            let (prefix, synced) = (format!("{name}/"), top.join(name).join(""));
-            let own = paths.iter().filter_map(|path| path.strip_prefix(prefix.as_str()));
-            let inner = Self::load(&synced, String::new(), synced.display().to_string(), own)?;
-            rules.inner.push((prefix, inner));
-        }
-        Ok(rules)
+        let synced =
+            folders.into_iter().map(|it| source.join(it)).filter(|it| Disk::was_synced(it));
+        let inner = own.into_iter().chain(synced).map(|it| FolderRules::read(&it, &source, paths));
+        [Ok(outer)].into_iter().chain(inner).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Reads one folder's rules for paths that begin there.
-    fn load<'a>(
-        top: &Path,
-        way: String,
-        place: String,
-        paths: impl Iterator<Item = &'a str>,
-    ) -> Result<Self, SyncError> {
-        let mut disk = Disk::inspect(top)?;
-        let name_folder = |error: SyncError| {
-            if place.is_empty() {
-                return error;
-            }
-            let source = io::Error::other(error.to_string());
-            SyncError::File { action: "read the `ranch sync` rules of", path: top.into(), source }
-        };
-        let State { memory, trees, .. } = State::load(&mut disk).map_err(name_folder)?;
-        let mut protection = Protection::new(&mut disk, memory, false).map_err(name_folder)?;
-        if protection.privacy.memory.count() > 0 {
-            // Recognizes the files that have moved since the last sync.
-            let mut scan = protection.scan(&mut disk, &trees, &Selection::ALL)?;
-            protection.leave_out(&disk, &trees, &Selection::ALL, &mut scan);
-        }
-        protection.privacy.git.load(&disk, &way);
-        for path in paths {
-            protection.privacy.git.note_file(&disk, path);
-        }
-        protection.privacy.remember_inner_rules(&disk);
-        Ok(Self { privacy: protection.privacy, way, place, inner: Vec::new() })
+    /// As [`ImportRules::read`], for files that the user has named, so that git has no say.
+    pub fn for_named_files(folder: &Path) -> Result<Self, SyncError> {
+        let mut rules = Self::read(folder, &[])?;
+        rules.0.iter_mut().for_each(|it| it.is_named = true);
+        Ok(rules)
     }
 
     /// Why a file that is imported by itself is left out, if a folder around it has rules.
@@ -88,74 +72,110 @@ impl ImportRules {
         let folder = full.parent().filter(|it| Disk::ruling_folder(it).is_some());
         let Some((folder, name)) = folder.zip(full.file_name()) else { return Ok(None) };
         let name = names::normalized(&name.to_string_lossy()).into_owned();
-        Ok(Self::read(folder, &[])?.objection(&name, &metadata, allows_secrets))
+        let objection = Self::for_named_files(folder)?.objection(&name, &metadata, allows_secrets);
+        Ok(objection.map(|it| it.reason))
     }
 
-    /// Why a file is left out, and how to import it. `allows_secrets` overrides git's rules and the
-    /// built-in names, but not what the owner has listed.
-    pub fn objection(&self, name: &str, file: &Metadata, allows_secrets: bool) -> Option<String> {
-        let path = &format!("{}{name}", self.way);
-        let further_in = self.inner.iter().find_map(|(prefix, rules)| {
-            rules.objection(path.strip_prefix(prefix.as_str())?, file, allows_secrets)
-        });
-        if further_in.is_some() {
-            return further_in;
-        }
-        let stat = disk::stat(file, false);
-        let earlier = self.privacy.memory.kind_of(path, stat.id, false);
-        let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };
-        let own = self.reason(path, facts, allows_secrets);
-        let reason = match own.or_else(|| self.as_copy(path, allows_secrets))? {
-            Reason::IgnoreFile(rule) => {
-                let advice = "To import it anyway, use a copy outside the folder that ignores it";
-                return Some(format!("it is ignored ({}{rule}). {advice}", self.place));
-            }
-            Reason::Mistyped { rule, typo, .. } => {
-                let (place, advice) = (&self.place, self.advice(name));
-                return Some(format!("`{place}{rule}` seems to mean it, but {typo}. {advice}"));
-            }
-            Reason::Misnamed => "it is a misnamed ignore file",
-            Reason::Remembered => "it was left out earlier",
-            Reason::Copy(_) => "it may be a copy of a private file",
-            Reason::Name => "it may hold secrets",
-            _ => "a .gitignore lists it, and it may hold secrets",
-        };
-        Some(format!("{reason}. {}", self.advice(name)))
+    /// Why a file is left out. `allows_secrets` lets in files that are named like secrets, unless
+    /// the owner has listed them.
+    pub fn objection(
+        &self,
+        name: &str,
+        file: &Metadata,
+        allows_secrets: bool,
+    ) -> Option<Objection> {
+        self.0.iter().rev().find_map(|rules| rules.objection(name, file, allows_secrets))
     }
 
     /// How to release a file.
     pub fn advice(&self, name: &str) -> String {
-        let rule = exception_for(&format!("{}{name}", self.way), false);
-        format!("To import it, add this line to {}{IGNORE_FILE}: {rule}", self.place)
-    }
-
-    /// Why a file is private, if it is.
-    fn reason(&self, path: &str, facts: Facts, allows_secrets: bool) -> Option<Reason> {
-        let reason = self.privacy.decide(path, facts).filter(|it| it.is_private)?.reason;
-        let is_firm =
-            matches!(reason, Reason::IgnoreFile(_) | Reason::Remembered | Reason::Copy(_))
-                || matches!(reason, Reason::Mistyped { is_git: false, .. } | Reason::Misnamed);
-        (is_firm || !allows_secrets).then_some(reason)
-    }
-
-    /// A sync leaves out all temporary files. An import leaves out those whose names begin with a
-    /// private file's name, such as `diary.md~` and `#diary.md#`. Other copies get here if their
-    /// own rule is overridden.
-    fn as_copy(&self, path: &str, allows_secrets: bool) -> Option<Reason> {
-        let (ignore, name) = (&self.privacy.ignore, names::file_name(path));
-        let (folder, name) = (path.strip_suffix(name)?, name.trim_start_matches(['#', '~', '$']));
-        let longest = ignore.default_against(path).map_or(0, |_| name.len());
-        let starts = (1..=longest).filter_map(|end| Some(format!("{folder}{}", name.get(..end)?)));
-        let copies = names::copied_from(path).filter(|(entry, _)| !ignore.releases(path, entry));
-        starts.chain(copies.map(|(_, original)| original)).find_map(|original| {
-            let facts =
-                Facts { earlier: self.privacy.memory.kind_at(&original), ..Facts::default() };
-            self.reason(&original, facts, allows_secrets).and(Some(Reason::Copy(original)))
-        })
+        self.0[0].advice(&format!("{}{name}", self.0[0].way), false)
     }
 
     /// The secrets that keep a file from being imported.
     pub fn secrets_for(&self, name: &str, all: &Secrets) -> Secrets {
-        self.privacy.ignore.secrets_for(&format!("{}{name}", self.way), all)
+        self.0[0].privacy.ignore.secrets_for(&format!("{}{name}", self.0[0].way), all)
+    }
+}
+
+impl FolderRules {
+    /// `paths` begin at the source.
+    fn read(folder: &Path, source: &Path, paths: &[String]) -> Result<Self, SyncError> {
+        let between = |outer: &Path, inner: &Path| -> String {
+            let words = inner.iter().skip(outer.iter().count());
+            words.map(|it| names::normalized(&it.to_string_lossy()).into_owned() + "/").collect()
+        };
+        let (way, prefix) = (between(folder, source), between(source, folder));
+        let place = (folder != source).then(|| folder.join("").display().to_string());
+        let name_folder = |error: SyncError| {
+            if folder == source {
+                return error;
+            }
+            let (path, source) = (folder.join(""), io::Error::other(error.to_string()));
+            SyncError::File { action: "read the `ranch sync` rules of", path, source }
+        };
+        let mut disk = Disk::inspect(folder)?;
+        let mut state = State::load(&mut disk).map_err(name_folder)?;
+        let memory = std::mem::take(&mut state.memory);
+        let mut protection = Protection::new(&mut disk, memory, true).map_err(name_folder)?;
+        if Disk::was_synced(folder) {
+            // Recognizes the files and folders that have moved since the last sync.
+            let mut scan = protection.scan(&mut disk, &state.trees, &Selection::ALL)?;
+            protection.leave_out(&disk, &state, &Selection::ALL, &mut scan);
+        }
+        let mut privacy = protection.privacy;
+        privacy.git.load(&disk, &way);
+        for path in paths.iter().filter_map(|path| path.strip_prefix(&prefix)) {
+            privacy.git.note_file(&disk, &format!("{way}{path}"));
+        }
+        privacy.remember_inner_rules(&disk);
+        Ok(Self { privacy, way, prefix, place: place.unwrap_or_default(), is_named: false })
+    }
+
+    fn objection(&self, name: &str, file: &Metadata, allows_secrets: bool) -> Option<Objection> {
+        let Self { privacy, way, prefix, place, is_named } = self;
+        let (path, stat) =
+            (&format!("{way}{}", name.strip_prefix(prefix)?), disk::stat(file, false));
+        let earlier = privacy.memory.kind_of(path, stat.id, false);
+        let facts = Facts { is_owner_only: stat.is_owner_only, earlier, ..Facts::default() };
+        let counts = |it: &Verdict| match it.reason {
+            _ if *is_named && !it.is_private => false,
+            Reason::Name => !allows_secrets,
+            Reason::Mistyped { is_git: false, .. } => true,
+            _ if allows_secrets && it.rule().is_some() => {
+                !is_named && !privacy.is_named_private(path)
+            }
+            _ => true,
+        };
+        let verdict = privacy.decide(path, facts).and_then(|it| {
+            if counts(&it) { Some(it) } else { privacy.decide_as_copy(path, facts).filter(counts) }
+        });
+        let Some(verdict) = verdict else {
+            privacy.ignore.default_against(path).filter(|_| !is_named)?;
+            let reason = format!("it is a temporary file. {}", self.advice(path, false));
+            return Some(Objection { entry: name.to_owned(), reason });
+        };
+        let entry = Some(verdict.entry(path)).filter(|it| it.len() > way.len()).unwrap_or(path);
+        let advice = self.advice(entry, entry != path);
+        let reason = match &verdict.reason {
+            Reason::IgnoreFile(rule) => format!(
+                "it is ignored ({place}{rule}). To import it anyway, use a copy outside the folder \
+                 that ignores it"
+            ),
+            Reason::Mistyped { rule, typo, .. } => {
+                format!("`{place}{rule}` seems to mean it, but {typo}. {advice}")
+            }
+            Reason::Misnamed => format!("it is a misnamed ignore file. {advice}"),
+            Reason::Remembered => format!("it was left out earlier. {advice}"),
+            Reason::Copy(_) => format!("it may be a copy of a file that is left out. {advice}"),
+            Reason::Name => format!("it may hold secrets. {advice}"),
+            _ => format!("git ignores it ({}). {advice}", verdict.rule().unwrap_or_default()),
+        };
+        Some(Objection { entry: format!("{prefix}{}", &entry[way.len()..]), reason })
+    }
+
+    fn advice(&self, entry: &str, is_folder: bool) -> String {
+        let rule = exception_for(entry, is_folder);
+        format!("To import it, add this line to {}{IGNORE_FILE}: {rule}", self.place)
     }
 }

@@ -11,7 +11,10 @@
 //!   folder (`disk/swap.rs`, `disk/dir_unix.rs`).
 //! - A held path stops no other path, and a watch never exits over a question. A mass change stays
 //!   held until it is answered or reversed (`holds.rs`, `engine/guard.rs`).
-//! - A file moves only if somebody has moved it or its folder (`engine/folders.rs`).
+//! - A file moves only if somebody has moved it or its folder. A new file follows no other key's
+//!   move (`engine/folders.rs`).
+//! - An edit or a deletion reaches only the note for which it was made (`engine/origins.rs`).
+//! - A state that was copied deletes and overwrites nothing in the ranch (`state.rs`).
 //! - A file that is open for writing stays in place (`in_use.rs`).
 //! - A file that is left out stays out until a `!` rule releases it (`privacy.rs`).
 //! - An answer covers only the paths of the question that was shown (`engine/guard.rs`).
@@ -33,6 +36,7 @@ mod import;
 mod in_use;
 pub mod local;
 pub mod merge;
+mod name_table;
 pub mod names;
 pub mod own_data;
 mod patterns;
@@ -55,7 +59,7 @@ pub use engine::{Deletions, Engine, Options};
 pub use error::{Asked, Overwrites, SyncError};
 pub use http_remote::HttpRemote;
 pub use ignore::Ignore;
-pub use import::ImportRules;
+pub use import::{ImportRules, Objection};
 pub use local::Local;
 pub use patterns::exception_for;
 pub use remote::Remote;

@@ -13,6 +13,7 @@ pub use ranch_proto::coordinate::original_name;
 use regex_automata::meta::Regex;
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
+use crate::name_table::{TABLE, compile};
 use crate::report::Problem;
 use crate::trees::Digest;
 
@@ -38,15 +39,6 @@ const GENERATED: &str = "
 /// Maximum length of the extension in the name of a conflict copy, in bytes.
 const EXTENSION_BYTES_MAX: usize = 16;
 
-/// What git, editors, file managers and other sync tools add to the name of a copy. The groups are
-/// the parts of the original name.
-const COPY_NAME: &str = r"(?ix) ^(.+?) (?:
-    \.(?:orig|rej|bak|backup|old|save) (?:\.?[0-9]+)? | ~[^~]+
-    | (?: _(?:backup|base|local|remote)_[0-9]+ | \.(?:bak|backup|old|orig|sync-conflict-[^.]+)
-        | \x20?\((?:[0-9]{1,2}|[^()]*(?:conflict|copy)[^()]*)\)
-        | (?:\x20-)?\x20copy | \x20[0-9]{1,2}
-      ) (\.[^.]+)?
-    )$";
 /// What some programs put before the name of a copy, in any case.
 const COPY_PREFIX: &str = "copy of ";
 
@@ -173,11 +165,6 @@ pub fn is_build_folder(folder: &str) -> bool {
     GENERATED.split_whitespace().any(|it| it == name)
 }
 
-/// Whether a path is in a [build folder](is_build_folder), at any depth.
-pub fn is_generated(path: &str) -> bool {
-    folders_of(path).any(is_build_folder)
-}
-
 /// The last word of a path.
 pub fn file_name(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
@@ -224,8 +211,7 @@ pub fn is_conflict_copy(path: &str) -> bool {
 /// The paths from which a file or one of its folders may have been copied, each with that entry.
 /// A sync makes its own conflict copies only of synced files.
 pub fn copied_from(path: &str) -> impl Iterator<Item = (&str, String)> {
-    #[expect(clippy::expect_used, reason = "the pattern is a constant, and the tests use it")]
-    static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(COPY_NAME).expect("it is valid"));
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| compile("i", &TABLE.copy_name));
     let original = |name: &str| {
         (PATTERN.is_match(name) && !is_conflict_copy(name)).then(|| {
             let mut parts = PATTERN.create_captures();

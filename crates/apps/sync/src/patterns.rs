@@ -1,9 +1,11 @@
 //! Lists of patterns in the syntax of `.gitignore`, on top of the crate `ignore`.
 //!
-//! That crate compares bytes, and reads `{a,b}` as alternatives. Here, `?` and `[…]` stand for one
-//! character of any script, and braces are ordinary characters.
+//! A pattern is translated, because that crate reads braces and brackets differently from git.
+//! As in git, `?` and `[…]` stand for one byte. People mean a character, so outside a repository a
+//! path is also listed if that reading lists it.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
@@ -11,24 +13,17 @@ use crate::names::{self, Naming};
 
 /// Maximum characters of an [`Alphabet`]. Each needs two of the 31 control characters.
 const ALPHABET_MAX: usize = 15;
-/// Git's named classes of characters, which the crate lacks.
-const CLASSES: [(&str, &str); 8] = [
-    ("[:alnum:]", "0-9A-Za-z"),
-    ("[:alpha:]", "A-Za-z"),
-    ("[:blank:]", " \t"),
-    ("[:digit:]", "0-9"),
-    ("[:lower:]", "a-z"),
-    ("[:space:]", " \t\r"),
-    ("[:upper:]", "A-Z"),
-    ("[:xdigit:]", "0-9A-Fa-f"),
-];
 
 #[derive(Debug)]
 pub struct Patterns {
-    /// Consecutive patterns with the same alphabet are matched in one pass.
-    groups: Vec<(Alphabet, Gitignore)>,
+    by_bytes: Reading,
+    /// Empty if no pattern counts characters.
+    by_characters: Reading,
     ignores_case: bool,
 }
+
+/// Consecutive patterns with the same alphabet are matched in one pass.
+type Reading = Vec<(Alphabet, Gitignore)>;
 
 /// The sorted characters of a pattern that are not ASCII. `None` if the pattern is compared as
 /// bytes.
@@ -39,35 +34,31 @@ impl Patterns {
     /// Leaves out invalid lines, as git does, and reports their indexes to `invalid`.
     pub fn parse<'a>(
         lines: impl IntoIterator<Item = &'a str>,
-        Naming { ignores_case, .. }: Naming,
-        mut invalid: impl FnMut(usize, String),
+        naming: Naming,
+        invalid: impl FnMut(usize, String),
     ) -> Result<Self, ignore::Error> {
-        let mut builders: Vec<(Alphabet, GitignoreBuilder)> = Vec::new();
-        for (index, line) in lines.into_iter().enumerate().filter(|(_, line)| is_pattern(line)) {
-            let line = translated(&comparable(&names::normalized(line), ignores_case));
-            let alphabet = Alphabet::of(&line);
-            let line = alphabet.narrow(&line);
-            // The crate returns the origin of the pattern that matches, so that holds the index.
-            let origin = Some(index.to_string().into());
-            let same = builders.pop_if(|(last, _)| *last == alphabet);
-            let mut builder = same.map_or_else(|| GitignoreBuilder::new("."), |(_, it)| it);
-            if let Err(error) = builder.allow_unclosed_class(false).add_line(origin, &line) {
-                let reason = match error {
-                    ignore::Error::Glob { err, .. } => err,
-                    other => other.to_string(),
-                };
-                invalid(index, reason);
-            }
-            builders.push((alphabet, builder));
+        let lines: Vec<_> = lines.into_iter().collect();
+        let mut patterns = Self::of_git(lines.iter().copied(), naming, invalid)?;
+        if lines.iter().any(|line| line.contains(['?', '['])) {
+            patterns.by_characters = compile(lines, naming, Alphabet::of, |_, _| {})?;
         }
-        let groups = builders.into_iter().map(|(alphabet, it)| Ok((alphabet, it.build()?)));
-        Ok(Self { groups: groups.collect::<Result<_, ignore::Error>>()?, ignores_case })
+        Ok(patterns)
+    }
+
+    /// As [`Patterns::parse`], with git's reading alone.
+    pub fn of_git<'a>(
+        lines: impl IntoIterator<Item = &'a str>,
+        naming: Naming,
+        invalid: impl FnMut(usize, String),
+    ) -> Result<Self, ignore::Error> {
+        let by_bytes = compile(lines, naming, |_| Alphabet(None), invalid)?;
+        Ok(Self { by_bytes, by_characters: Vec::new(), ignores_case: naming.ignores_case })
     }
 
     #[expect(clippy::expect_used, reason = "the lists are constants, and the tests use them")]
     pub fn built_in<'a>(lines: impl IntoIterator<Item = &'a str>, ignores_case: bool) -> Self {
         let naming = Naming { ignores_case, is_windows: false };
-        Self::parse(lines, naming, |_, _| {}).expect("the list is short")
+        Self::of_git(lines, naming, |_, _| {}).expect("the list is short")
     }
 
     /// Whether the last pattern that matches an entry lists it. Its folders are not considered.
@@ -78,12 +69,45 @@ impl Patterns {
     /// As [`Patterns::lists`], with the index of the pattern's line; `None` if no pattern matches.
     pub fn find(&self, path: &str, is_folder: bool) -> Option<(bool, usize)> {
         let path = comparable(path, self.ignores_case);
-        self.groups.iter().rev().find_map(|(alphabet, group)| {
-            let found = group.matched(&*alphabet.narrow(&path), is_folder);
-            let index = found.inner()?.from().and_then(|it| it.to_str()?.parse().ok());
-            Some((found.is_ignore(), index.unwrap_or_default()))
-        })
+        let find = |reading: &Reading| {
+            reading.iter().rev().find_map(|(alphabet, group)| {
+                let found = group.matched(&*alphabet.narrow(&path), is_folder);
+                let index = found.inner()?.from().and_then(|it| it.to_str()?.parse().ok());
+                Some((found.is_ignore(), index.unwrap_or_default()))
+            })
+        };
+        let meant = (!path.is_ascii()).then(|| find(&self.by_characters)).flatten();
+        meant.filter(|(is_listed, _)| *is_listed).or_else(|| find(&self.by_bytes))
     }
+}
+
+fn compile<'a>(
+    lines: impl IntoIterator<Item = &'a str>,
+    Naming { ignores_case, .. }: Naming,
+    alphabet_of: fn(&str) -> Alphabet,
+    mut invalid: impl FnMut(usize, String),
+) -> Result<Reading, ignore::Error> {
+    let mut builders: Vec<(Alphabet, GitignoreBuilder)> = Vec::new();
+    for (index, line) in lines.into_iter().enumerate().filter(|(_, line)| is_pattern(line)) {
+        let mut line = names::normalized(line);
+        if ignores_case {
+            line = comparable(&line, true).replace("[:upper:]", "[:lower:]").into();
+        }
+        let Some(line) = translated(&line) else {
+            invalid(index, "unclosed character class; missing ']'".to_owned());
+            continue;
+        };
+        let alphabet = alphabet_of(&line);
+        let same = builders.pop_if(|(last, _)| *last == alphabet);
+        let mut builder = same.map_or_else(|| GitignoreBuilder::new("."), |(_, it)| it);
+        // The crate returns the origin of the pattern that matches, so that holds the index.
+        let origin = Some(index.to_string().into());
+        if let Err(error) = builder.add_line(origin, &alphabet.narrow(&line)) {
+            invalid(index, error.to_string());
+        }
+        builders.push((alphabet, builder));
+    }
+    builders.into_iter().map(|(alphabet, it)| Ok((alphabet, it.build()?))).collect()
 }
 
 /// Splits a file at LF, CRLF and CR. In `Icon[\r]`, which is common on macOS, CR is a character.
@@ -103,6 +127,16 @@ pub fn is_pattern(line: &str) -> bool {
 /// Whether a line is a rule without `!`.
 pub fn is_exclusion(line: &str) -> bool {
     is_pattern(line) && !line.starts_with('!')
+}
+
+/// Whether the last word of a pattern is a name without wildcards.
+pub fn ends_with_name(pattern: &str) -> bool {
+    let mut is_escaped = false;
+    names::file_name(pattern).chars().all(|character| {
+        let was_escaped = is_escaped;
+        is_escaped = !was_escaped && character == '\\';
+        was_escaped || !matches!(character, '*' | '?' | '[')
+    })
 }
 
 /// What a rule says about the contents of a folder, as a rule that begins there with `/`.
@@ -151,24 +185,68 @@ fn comparable(text: &str, ignores_case: bool) -> Cow<'_, str> {
     if ignores_case { names::folded(text).replace('ς', "σ").into() } else { text.into() }
 }
 
-/// Converts a line to the dialect of the crate. A leading `./` means the same as `/`.
-fn translated(line: &str) -> String {
-    let mut line = line.trim_end().to_owned();
-    if line.contains("[:") {
-        line = CLASSES.iter().fold(line, |line, (name, range)| line.replace(name, range));
-    }
-    let (mark, pattern) = line.split_at(usize::from(line.starts_with('!')));
-    let mut translated = mark.to_owned();
-    let mut characters = pattern[usize::from(pattern.starts_with("./"))..].chars();
-    while let Some(character) = characters.next() {
+/// Converts a line to the dialect of the crate. A leading `./` means the same as `/`. `None` if a
+/// bracket is not closed.
+fn translated(line: &str) -> Option<String> {
+    let (mark, pattern) = line.trim_end().split_at(usize::from(line.starts_with('!')));
+    let mut rest = &pattern[usize::from(pattern.starts_with("./"))..];
+    // The translation of a class adds or removes a slash, which must not decide about the depth.
+    let start = match rest.trim_end_matches('/') {
+        path if !path.contains('[') || path.starts_with('/') => "",
+        path if path.contains('/') => "/",
+        _ => "**/",
+    };
+    let mut translated = format!("{mark}{start}");
+    while let Some(character) = take(&mut rest) {
         match character {
             // A backslash at the end has escaped a space.
-            '\\' => translated.extend(['\\', characters.next().unwrap_or(' ')]),
+            '\\' => translated.extend(['\\', take(&mut rest).unwrap_or(' ')]),
             '{' | '}' => translated.extend(['\\', character]),
+            '[' => translated += &translated_class(&mut rest)?,
+            '*' if translated.ends_with("**") && !translated.ends_with("\\**") => {}
             _ => translated.push(character),
         }
     }
-    translated
+    Some(translated)
+}
+
+/// Takes a class from the text after its `[`. The crate knows no escapes in a class, rejects
+/// backward ranges, and lets a class match `/`.
+fn translated_class(rest: &mut &str) -> Option<String> {
+    let unescaped = |rest: &mut &str| take(rest).filter(|it| *it != '\\').or_else(|| take(rest));
+    let is_negated = rest.starts_with(['!', '^']);
+    *rest = &rest[usize::from(is_negated)..];
+    let (mut ascii, mut others, length) = (BTreeSet::new(), String::new(), rest.len());
+    while rest.len() == length || !rest.starts_with(']') {
+        let (named, after) = rest.split_once(']')?;
+        if named.strip_prefix("[:").is_some_and(|it| it.ends_with(':')) {
+            others.extend([named, "]"]);
+            *rest = after;
+            continue;
+        }
+        let (first, mut last) = (unescaped(rest)?, '\0');
+        if let Some(after) = rest.strip_prefix('-').filter(|it| !it.starts_with(']')) {
+            *rest = after;
+            last = unescaped(rest)?;
+        }
+        ascii.extend((first..=last.max(first)).take_while(char::is_ascii));
+        match first.max('\x7f') {
+            from if from < last => others.extend([from, '-', last]),
+            _ => others.extend((!first.is_ascii()).then_some(first)),
+        }
+    }
+    take(rest);
+    ascii.remove(&'/');
+    let [bracket, dash] = [']', '-'].map(|it| ascii.take(&it).map_or_default(String::from));
+    let (mark, slash) = if is_negated { ("!", "/") } else { ("", "") };
+    // No name has a NUL. It keeps the class from being empty, or from beginning with `!`.
+    Some(format!("[{mark}{bracket}\0{slash}{}{others}{dash}]", String::from_iter(ascii)))
+}
+
+fn take(rest: &mut &str) -> Option<char> {
+    let character = rest.chars().next()?;
+    *rest = &rest[character.len_utf8()..];
+    Some(character)
 }
 
 impl Alphabet {

@@ -1,4 +1,5 @@
-//! The one decision whether a file stays on this computer (R20). A sync and an import share it.
+//! The one decision whether a file stays on this computer (R20). A sync and an import share it,
+//! and `router/explorer/ignores.js` repeats it for a folder without a memory.
 //!
 //! [`Privacy::decide`] is pure. It asks the ignore files, then git's [rules](git) and the built-in
 //! names, and then the [memory]. A copy shares the verdict of its original. Only the owner's `!`
@@ -18,7 +19,7 @@ use std::sync::LazyLock;
 use crate::ignore::Ignore;
 use crate::local::{Local, RuleSource};
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
-use crate::patterns::{Patterns, exception_for};
+use crate::patterns::{self, Patterns, exception_for};
 use crate::report::Problem;
 use git::{GitRules, Listing, Query};
 use memory::{Kind, Memory, Withdrawal};
@@ -145,14 +146,48 @@ impl Privacy {
         }
     }
 
+    /// Leaves out in a folder what was left out before it was renamed on this computer.
+    pub fn follow_folder(&mut self, local: &impl Local, from: &str, to: &str) {
+        let inside = format!("{from}/");
+        self.git.load(local, &inside);
+        let is_whole = |it: &Verdict| match it.reason {
+            Reason::ForeignCatchAll(_) | Reason::UnusableRules(_) => false,
+            _ => it.entry_bytes <= from.len() || self.memory.folder_around(&inside).is_some(),
+        };
+        // A trash holds folders that were synced, and its rule says nothing about them.
+        let kind = if names::is_in_trash(&inside) {
+            self.memory.kind_at(&inside).filter(|_| names::is_in_trash(from))
+        } else {
+            self.decide_for_new_note(&inside).filter(is_whole).and_then(|it| it.kind)
+        };
+        match kind {
+            Some(kind) => self.memory.mark_folder(to, kind),
+            None if names::is_in_trash(&inside) && !names::is_in_trash(from) => return,
+            None => {}
+        }
+        self.extend_rules(local, from, to);
+    }
+
+    /// Decides about a note that no rule means by its name. `folder` ends with `/`.
+    pub fn decide_for_new_note(&self, folder: &str) -> Option<Verdict> {
+        self.decide(&format!("{folder}{}", rule_file::ANY_NOTE), Facts::default())
+    }
+
     /// Makes the rules for a folder's contents apply under its new name too. If the ranch renames
     /// the folder, its ignore file stays behind.
     pub fn extend_rules(&mut self, local: &impl Local, from: &str, to: &str) {
         let (new, base) = (exception_for(to, true), local.name());
         let renamed = |rule: &String| {
-            Some(format!("{}{}", &new[1..], &typos::within(rule, &base, from)?[1..]))
+            let rule = typos::within(rule, &base, from)?;
+            let (mark, rest) = rule.split_once('/')?;
+            Some(format!("{mark}{}{rest}", &new[1..]))
         };
-        let mut rules: Vec<_> = self.memory.rules.iter().filter_map(renamed).collect();
+        // The present rules come last and in their order, so that their exceptions still apply.
+        let present = rule_file::lines_of(self.ignore.text().as_bytes());
+        let lost = self.memory.rules.iter().filter(|rule| !present.contains(rule));
+        let present = present.iter().filter(|line| patterns::is_pattern(line));
+        let rules = lost.chain(present).filter_map(renamed);
+        let mut rules: Vec<_> = rules.skip_while(|rule| rule.starts_with('!')).collect();
         rules.retain(|rule| !self.memory.rules.contains(rule));
         let earlier = self.memory.withdrawals.iter().filter_map(|it| {
             let inner = it.folder.strip_prefix(from).filter(|it| it.starts_with('/'))?;
@@ -193,7 +228,12 @@ impl Privacy {
         if has_rule || file.is_synced {
             return own;
         }
-        let copy = names::copied_from(path).find_map(|(entry, original)| {
+        self.decide_as_copy(path, file).or(own)
+    }
+
+    /// The verdict of the file whose copy this one is, by its name.
+    pub fn decide_as_copy(&self, path: &str, file: Facts) -> Option<Verdict> {
+        names::copied_from(path).find_map(|(entry, original)| {
             let facts = Facts { earlier: self.memory.kind_at(&original), ..Facts::default() };
             let kind = self.decide_alone(&original, facts)?.kind.max(file.earlier)?;
             let (entry_bytes, reason) = (entry.len(), Reason::Copy(original));
@@ -203,8 +243,7 @@ impl Privacy {
                 is_private: kind >= Kind::Private,
                 kind: Some(kind),
             })
-        });
-        copy.or(own)
+        })
     }
 
     fn decide_alone(&self, path: &str, file: Facts) -> Option<Verdict> {
@@ -290,7 +329,7 @@ impl Privacy {
             let rules = self.lost_rules.as_ref().filter(|_| !file.is_synced)?;
             // A rule such as `*` would stop the folder for good, so any new ignore file ends it.
             let catches_all = self.ignore.text().trim_ascii().is_empty();
-            let lists = |it: &&str| rules.find(it, *it != path, catches_all).is_some();
+            let lists = |it: &&str| rules.find(it, *it != path, catches_all).is_some_and(|it| it.0);
             let entry = names::prefixes_of(path).find(lists);
             Some((entry?, Kind::Private))
         };

@@ -21,6 +21,7 @@ use crate::privacy::rule_file::RuleFile;
 use crate::privacy::{Facts, Privacy, Reason, Verdict};
 use crate::report::Problem;
 use crate::selection::Selection;
+use crate::state::State;
 use crate::trees::{Digest, Row, Trees};
 use crate::{names, own_data, programs};
 
@@ -32,9 +33,11 @@ pub struct Protection {
     left_out: BTreeMap<String, Verdict>,
     /// The files of the local tree that contain a secret.
     pub secrets: BTreeMap<String, Problem>,
+    /// The digests of the files among them whose synced scrolls already have all their secrets.
+    pub without_new_secrets: BTreeMap<String, Digest>,
     /// See [`Outcome::despite_git`](crate::Outcome::despite_git).
     pub despite_git: BTreeMap<String, String>,
-    /// Whether the ignore file or one of git's has changed since the last plan.
+    /// Whether a rule or a mark has changed since the last plan, perhaps while an editor saves.
     pub has_new_rules: bool,
 }
 
@@ -49,6 +52,7 @@ impl Protection {
             privacy: Privacy::new(local, ignore, memory, follows_git),
             left_out: BTreeMap::new(),
             secrets: BTreeMap::new(),
+            without_new_secrets: BTreeMap::new(),
             despite_git: BTreeMap::new(),
             has_new_rules: false,
         })
@@ -59,21 +63,25 @@ impl Protection {
     pub fn leave_out(
         &mut self,
         local: &impl Local,
-        trees: &Trees,
+        state: &State,
         scanned: &Selection,
         scan: &mut Scan,
     ) -> bool {
-        let (privacy, before) = (&mut self.privacy, self.left_out.len());
+        let (privacy, trees, before) = (&mut self.privacy, &state.trees, self.left_out.len());
         self.left_out.retain(|path, _| !scanned.contains(path));
         privacy.memory.has_foreign_catch_all &= privacy.git.has_catch_all();
         privacy.memory.unpack(|it, _| scanned.touches(it) && !scan.unchanged.contains(it));
-        privacy.memory.note_missing(scanned, &scan.files, local.now().as_secs());
+        self.has_new_rules |=
+            privacy.memory.note_missing(scanned, &scan.files, local.now().as_secs());
         let new = scan.files.iter().filter(|(path, stat)| stat.id != trees.get(path).file_id);
         privacy.memory.unpack_files(new.map(|(_, stat)| stat.id));
         for path in scan.files.iter().map(|it| &it.0).chain(scan.skipped.iter().map(|it| &it.0)) {
             privacy.git.note_file(local, path);
         }
         privacy.remember_inner_rules(local);
+        for (from, to) in recognition::renamed_folders(&privacy.memory, local, state, &scan.files) {
+            privacy.follow_folder(local, &from, &to);
+        }
         let mut verdicts = recognition::decide_all(privacy, local, trees, &scan.files);
         let is_new_typo = |((path, _), verdict): (&(String, Stat), &Option<Verdict>)| {
             verdict.as_ref().is_some_and(|it| matches!(it.reason, Reason::Mistyped { .. }))
@@ -92,7 +100,7 @@ impl Protection {
                 continue;
             };
             if let Some(kind) = verdict.kind {
-                privacy.memory.mark(local, path, kind, stat);
+                privacy.memory.mark(local, path, kind, stat, verdict.reason != Reason::Remembered);
                 if let Some(folder) = verdict.folder(path) {
                     privacy.memory.mark_folder(folder, kind);
                 }
@@ -113,7 +121,7 @@ impl Protection {
         let is_compared = |it: Verdict| it.kind.is_none() && !it.is_private;
         let mut verdicts = verdicts.into_iter();
         scan.files.retain(|_| verdicts.next().flatten().is_none_or(is_compared));
-        self.left_out.len() != before
+        self.left_out.len() != before || !self.privacy.memory.vanished.is_empty()
     }
 
     /// Whether a file that is left out has moved to this path since the scan.
@@ -185,6 +193,12 @@ impl Protection {
         self.secrets.insert(path.to_owned(), problem);
     }
 
+    /// The problem of a file that may contain a secret which its scroll lacks.
+    pub fn new_secret(&self, path: &str, row: &Row) -> Option<&Problem> {
+        let is_cleared = |digest| self.without_new_secrets.get(path) == Some(&digest);
+        self.secrets.get(path).filter(|_| !row.local.is_some_and(|file| is_cleared(file.digest)))
+    }
+
     /// Brings what the planner needs to know up to date with the trees.
     pub fn prepare(&mut self, local: &impl Local, trees: &Trees, holds: &Holds) {
         self.secrets.retain(|path, _| trees.get(path).local.is_some());
@@ -199,7 +213,7 @@ impl Protection {
             {
                 // It differs from its scroll, or the two cannot be compared.
                 let file = Stat { id: row.file_id, ..Stat::default() };
-                self.privacy.memory.mark(local, path, Kind::Ignored, &file);
+                self.privacy.memory.mark(local, path, Kind::Ignored, &file, true);
             }
         }
         self.privacy.remember_inner_rules(local);
@@ -223,7 +237,7 @@ impl Protection {
     ) -> Result<(), Problem> {
         let row = trees.get(path);
         // The only copy of a secret is neither merged nor renamed.
-        if let Some(problem) = self.secrets.get(path).filter(|_| row.has_local_change()) {
+        if let Some(problem) = self.new_secret(path, &row).filter(|_| row.has_local_change()) {
             return Err(problem.clone());
         }
         // As a file, a marker would end the sync of its folder.

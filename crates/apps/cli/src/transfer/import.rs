@@ -379,6 +379,8 @@ pub struct Totals {
     bytes: u64,
     /// Scrolls that contain U+FFFD, which indicates that text was lost in an earlier conversion.
     with_lost_text: u64,
+    /// Lines with an empty text, which are skipped.
+    empty_texts: u64,
     /// XXH3-128 of the phext text, as the ranch calculates it.
     checksum: Option<u128>,
 }
@@ -391,7 +393,7 @@ impl Totals {
         // Few texts are lossy, so few are checked twice.
         let lossy = text.filter(|text| str::from_utf8(text).is_ok_and(is_lossy));
         let with_lost_text = lossy.is_some_and(|text| media_type::is_text(text)).into();
-        Self { scrolls: 1, bytes: payload.size(), with_lost_text, checksum: None }
+        Self { scrolls: 1, bytes: payload.size(), with_lost_text, ..Self::default() }
     }
 
     /// The sum has no checksum.
@@ -400,6 +402,7 @@ impl Totals {
             scrolls: self.scrolls + other.scrolls,
             bytes: self.bytes + other.bytes,
             with_lost_text: self.with_lost_text + other.with_lost_text,
+            empty_texts: self.empty_texts + other.empty_texts,
             checksum: None,
         }
     }

@@ -6,12 +6,14 @@ mod long_line;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ranch_proto::Coordinate;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Number, json};
 
 use super::payload::{Payload, temporary_file_error};
 use crate::error::CliError;
@@ -38,10 +40,21 @@ pub struct Line {
     /// The bytes of a file, instead of a text.
     pub base64: Option<String>,
     pub media_type: Option<String>,
+    #[serde(default, deserialize_with = "whole_number")]
     pub mtime_ms: Option<i64>,
     #[serde(default)]
     pub executable: bool,
+    #[serde(default, deserialize_with = "whole_number")]
     pub ttl_s: Option<u64>,
+}
+
+/// Many programs write a whole number as `86400.0`, which prints as `86400`.
+fn whole_number<'de, D: Deserializer<'de>, T: FromStr>(input: D) -> Result<Option<T>, D::Error> {
+    let Some(number) = Option::<Number>::deserialize(input)? else { return Ok(None) };
+    let float = number.as_f64().filter(|_| number.is_f64());
+    let text = float.map_or_else(|| number.to_string(), |it| it.to_string());
+    let error = |_| D::Error::custom(format!("{number} is not a whole number in the valid range"));
+    text.parse().map(Some).map_err(error)
 }
 
 /// One scroll, as it is written.

@@ -5,7 +5,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use prost::{Enumeration, Message};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::known_folders::{self, KnownFolders, Marks, Pack};
 use crate::local::{Local, Stat};
@@ -18,8 +18,6 @@ const KEPT_S: u64 = 365 * 86_400;
 const KEPT_IN_FOLDER_S: u64 = 86_400;
 /// Bytes at the start of a file that identify its contents, together with its size.
 const SAMPLE_BYTES: usize = 4_096;
-/// Bytes of a text that identify it after an edit.
-const EXCERPT_BYTES: usize = 32;
 
 /// Why a file was left out. If several marks fit a file, the latest variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
@@ -35,7 +33,7 @@ pub enum Kind {
     Strict = 3,
 }
 
-/// A file or folder that was left out. Release 0.7.0 has used field 6.
+/// A file or folder that was left out. Earlier releases have used fields 6, 8 and 9.
 #[derive(Clone, PartialEq, Message)]
 pub struct Mark {
     #[prost(enumeration = "Kind", tag = "1")]
@@ -53,12 +51,9 @@ pub struct Mark {
     /// See [`sample`].
     #[prost(fixed64, tag = "7")]
     sample: u64,
-    /// See [`excerpt`].
-    #[prost(fixed64, tag = "8")]
-    excerpt: u64,
-    /// Whether the file may have been edited since the sample, because it was packed.
-    #[prost(bool, tag = "9")]
-    may_be_edited: bool,
+    /// Whether no rule has listed the path, so that it is free once the file has left.
+    #[prost(bool, tag = "10")]
+    is_visitor: bool,
 }
 
 /// A change of a `.gitignore` that came from the ranch, and after which it may list less.
@@ -117,13 +112,13 @@ pub struct Memory {
     /// The path at which each file was last left out.
     paths_by_id: HashMap<u64, String>,
     pub withdrawals: Vec<Withdrawal>,
-    /// All rules without `!` that the ignore files have had.
+    /// All rules without `!` that the ignore files have had, and all that have followed a folder.
     pub rules: Vec<String>,
     /// Whether a catch-all rule from the ranch ignores notes that the ranch has. Such a rule is
     /// probably a mistake, so nothing remembers it.
     pub has_foreign_catch_all: bool,
-    /// The files that the last scan was the first to miss under every name.
-    vanished: HashSet<String>,
+    /// The files that this run was the first to miss under every name.
+    pub vanished: HashSet<String>,
     unsaved: BTreeSet<String>,
     /// Whether an unsaved mark has changed by more than an edit of its file.
     has_urgent_mark: bool,
@@ -132,31 +127,33 @@ pub struct Memory {
 }
 
 /// The missing files, which a new file may be although it has another id. Git renames a file by
-/// writing a new one, and many editors do that whenever they save.
+/// writing a new one, many editors do that whenever they save, and Windows has no ids.
 #[derive(Default)]
 pub struct Missing<'a> {
     samples: HashMap<u64, Kind>,
-    /// The notes and private files that have just vanished, and whether each is a plain note.
-    excerpts: HashMap<u64, (Kind, bool)>,
-    /// The excerpts of these and of all packed files, with the names of their files.
-    named_excerpts: HashMap<(u64, &'a str), Kind>,
-    /// The same files, because an edit may leave no excerpt, and all missing secrets.
-    names: HashMap<&'a str, Kind>,
-    /// The extensions of the files that have just vanished with unknown contents. Any new file with
-    /// one of them may be a copy.
-    extensions: HashMap<String, Kind>,
+    /// The files that have vanished in this run, with their paths, by their names.
+    vanished: HashMap<&'a str, (&'a str, &'a Mark)>,
+    /// The strongest mark among them.
+    strongest: Option<Kind>,
 }
 
 impl Memory {
     pub fn kind_at(&self, path: &str) -> Option<Kind> {
-        self.marks.get(path).map(Mark::kind).or_else(|| self.folders.kind_at(path))
+        let Some(mark) = self.marks.get(path) else { return self.folders.kind_at(path) };
+        let has_left = mark.missing_since_s.is_some() && !self.vanished.contains(path);
+        (!(mark.is_visitor && has_left)).then_some(mark.kind())
+    }
+
+    /// The mark of the file with this id, wherever it is.
+    pub fn kind_by_id(&self, id: u64) -> Option<Kind> {
+        self.marks.get(self.path_of(id)?).map(Mark::kind)
     }
 
     /// The stronger one of the marks of a file's path and id.
     pub fn kind_of(&self, path: &str, id: u64, is_synced: bool) -> Option<Kind> {
-        let may_be_saved = is_synced || names::is_document(path);
-        let earlier = self.path_of(id).filter(|it| !(may_be_saved && is_temporary_file(it, path)));
-        earlier.and_then(|it| self.kind_at(it)).max(self.kind_at(path))
+        let is_saved = (is_synced || names::is_document(path))
+            && self.path_of(id).is_some_and(|earlier| is_temporary_file(earlier, path));
+        self.kind_by_id(id).filter(|_| !is_saved).max(self.kind_at(path))
     }
 
     /// The innermost folder of a path that was left out.
@@ -173,70 +170,59 @@ impl Memory {
         self.paths_by_id.get(&id).map(String::as_str)
     }
 
-    /// The paths of the private files that have just vanished, by their names and sizes.
-    pub fn vanished(&self) -> HashMap<(&str, u64), &str> {
-        let marks = self.vanished.iter().filter_map(|path| self.marks.get_key_value(path));
-        let private = marks.filter(|(_, mark)| mark.kind() >= Kind::Private && mark.size > 0);
-        private.map(|(path, mark)| ((names::file_name(path), mark.size), path.as_str())).collect()
+    /// The paths of the marks that have changed since they were saved, or of all.
+    pub fn paths(&self, is_complete: bool) -> impl Iterator<Item = &String> {
+        let all = self.marks.keys().take_while(move |_| is_complete);
+        all.chain(&self.unsaved)
+            .filter(|path| self.marks.get(*path).is_some_and(|mark| mark.missing_since_s.is_none()))
     }
 
-    pub fn missing(&self, local: &impl Local, is_secret: impl Fn(&str) -> bool) -> Missing<'_> {
+    /// Whether a folder, or something in it, has a mark.
+    pub fn has_below(&self, folder: &str) -> bool {
+        self.marks.range(format!("{folder}/")..format!("{folder}0")).next().is_some()
+    }
+
+    pub fn missing(&self) -> Missing<'_> {
         let mut missing = Missing::default();
-        for (path, mark) in self.marks.iter().filter(|(_, it)| it.missing_since_s.is_some()) {
-            let (kind, name) = (mark.kind(), names::file_name(path));
-            if kind == Kind::Shared {
-                continue;
+        let marks = self.marks.iter().filter(|(_, it)| it.missing_since_s.is_some());
+        let mut marks: Vec<_> = marks.filter(|(_, it)| it.kind() > Kind::Shared).collect();
+        marks.sort_by_key(|(_, mark)| mark.kind);
+        for (path, mark) in marks {
+            let latest = self.path_of(mark.id).and_then(|it| self.marks.get(it));
+            if mark.sample != 0 && latest.is_none_or(|it| it.missing_since_s.is_some()) {
+                missing.samples.insert(mark.sample, mark.kind());
             }
-            let (is_private, is_note) = (kind >= Kind::Private, names::is_document(name));
-            // A backup such as `diary.md.orig` has a note's text.
-            let is_backup =
-                name.match_indices(['.', '~']).any(|it| names::is_document(&name[..it.0]));
-            if mark.sample != 0 && (mark.id == 0 || self.path_of(mark.id) == Some(path.as_str())) {
-                missing.samples.insert(mark.sample, kind);
-            }
-            let is_gone = self.vanished.contains(path);
-            // Nobody has seen the last contents of a packed file. Only a tool's are of no concern.
-            let is_unsure = is_gone && mark.may_be_edited && !names::is_generated(path);
-            // A scan also misses the files of a huge folder that exceed its budget.
-            if is_unsure && local.read_start(path, 1).is_empty() {
-                let strongest = missing.extensions.entry(extension(path)).or_insert(kind);
-                *strongest = kind.max(*strongest);
-            }
-            let has_vanished = is_gone && (is_private || is_note || is_backup || is_unsure);
-            if has_vanished && mark.excerpt != 0 {
-                let is_plain_note = is_note && !is_secret(path);
-                missing.excerpts.insert(mark.excerpt, (kind, is_plain_note));
-            }
-            if (has_vanished || (is_gone && mark.may_be_edited)) && mark.excerpt != 0 {
-                missing.named_excerpts.insert((mark.excerpt, name), kind);
-            }
-            // The trash and git-ignored folders are emptied in bulk, and have common names.
-            let is_bulk =
-                names::is_in_trash(path) || (!is_private && self.folder_around(path).is_some());
-            if (has_vanished && !is_bulk) || (is_private && !is_note && is_secret(path)) {
-                missing.names.insert(name, kind);
+            if self.vanished.contains(path) {
+                missing.vanished.insert(names::file_name(path), (path, mark));
+                missing.strongest = Some(mark.kind());
             }
         }
         missing
     }
 
-    /// Dates the marks whose files a scan has not found, and drops the old ones.
-    pub fn note_missing(&mut self, scanned: &Selection, files: &[(String, Stat)], now_s: u64) {
-        self.vanished.clear();
-        if self.marks.is_empty() {
-            return;
-        }
-        let found: HashSet<_> = files.iter().map(|(path, _)| path.as_str()).collect();
+    /// Dates the marks whose files a scan has not found, and drops the old ones. Returns whether a
+    /// path will be free after this run, although an editor may be replacing its file.
+    pub fn note_missing(
+        &mut self,
+        scanned: &Selection,
+        files: &[(String, Stat)],
+        now_s: u64,
+    ) -> bool {
+        let found = LazyCell::new(|| files.iter().map(|(path, _)| path).collect::<HashSet<_>>());
         let ids = LazyCell::new(|| files.iter().map(|(_, it)| it.id).collect::<HashSet<_>>());
-        let mut changes = Vec::new();
+        let (mut changes, mut discarded, mut is_freed) = (Vec::new(), HashSet::new(), false);
         let is_scanned_file = |path: &str| !path.ends_with('/') && scanned.contains(path);
         for (path, mark) in self.marks.iter().filter(|(path, _)| is_scanned_file(path)) {
             let next = match mark.missing_since_s {
-                _ if found.contains(path.as_str()) => continue,
+                _ if found.contains(path) => continue,
+                // The mark at its new path gets its contents.
+                None if mark.id != 0 && ids.contains(&mark.id) => {
+                    Some(Mark { missing_since_s: Some(now_s), sample: 0, ..mark.clone() })
+                }
                 None => {
-                    if mark.id == 0 || !ids.contains(&mark.id) {
-                        self.vanished.insert(path.clone());
-                    }
+                    self.vanished.insert(path.clone());
+                    discarded.extend(names::is_in_trash(path).then_some(mark.sample));
+                    is_freed |= mark.is_visitor;
                     Some(Mark { missing_since_s: Some(now_s), ..mark.clone() })
                 }
                 Some(since_s) if now_s.saturating_sub(since_s) > self.kept_s(path) => None,
@@ -247,24 +233,43 @@ impl Memory {
         for (path, mark) in changes {
             self.set(&path, mark);
         }
+        // The paths that a discarded file has had before the trash forget its contents too.
+        for (path, mark) in self.marks.iter_mut().take_while(|_| !discarded.is_empty()) {
+            if mark.missing_since_s.is_some() && discarded.contains(&mark.sample) {
+                mark.sample = 0;
+                self.unsaved.insert(path.clone());
+            }
+        }
+        is_freed
+    }
+
+    /// In a copy of the folder, a missing file has not left its path: it may yet arrive.
+    pub fn adopt_copy(&mut self) {
+        self.marks.values_mut().for_each(|it| it.is_visitor &= it.missing_since_s.is_some());
     }
 
     fn kept_s(&self, path: &str) -> u64 {
         if self.folder_around(path).is_some() { KEPT_IN_FOLDER_S } else { KEPT_S }
     }
 
-    pub fn mark(&mut self, local: &impl Local, path: &str, kind: Kind, file: &Stat) {
-        let Stat { id, size, modified_ms, .. } = *file;
-        let known = self.marks.get(path).filter(|old| {
-            (old.id, old.size, old.modified_ms) == (id, size, modified_ms) && old.sample != 0
-        });
-        let read = || {
-            let start = local.read_start(path, SAMPLE_BYTES);
-            (sample(&start, size), excerpt(&start))
-        };
-        let (sample, excerpt) = known.map_or_else(read, |old| (old.sample, old.excerpt));
-        let kind = kind.into();
-        let mark = Mark { kind, id, size, modified_ms, sample, excerpt, ..Mark::default() };
+    /// `is_listed` is false if only the memory leaves the file out.
+    pub fn mark(
+        &mut self,
+        local: &impl Local,
+        path: &str,
+        kind: Kind,
+        file: &Stat,
+        is_listed: bool,
+    ) {
+        let (Stat { id, size, modified_ms, .. }, old) = (*file, self.marks.get(path));
+        let known = old.filter(|it| (it.id, it.size, it.modified_ms) == (id, size, modified_ms));
+        let known = known.map(|it| it.sample).filter(|sample| *sample != 0);
+        let sample = known.unwrap_or_else(|| sample(local, path, size));
+        // The contents of a file in a trash are forgotten, and git may bring it back.
+        let is_visitor =
+            !is_listed && !names::is_in_trash(path) && old.is_none_or(|it| it.is_visitor);
+        let (kind, missing_since_s) = (kind.into(), None);
+        let mark = Mark { kind, id, size, modified_ms, missing_since_s, sample, is_visitor };
         self.set(path, Some(mark));
     }
 
@@ -293,7 +298,7 @@ impl Memory {
             let path = format!("{folder}/{name}");
             // Release 0.8.0 may have marked the file again.
             if !self.marks.contains_key(&path) {
-                self.set(&path, Some(Mark { may_be_edited: true, ..mark }));
+                self.set(&path, Some(mark));
             }
         }
     }
@@ -396,48 +401,31 @@ impl Memory {
     }
 }
 
-impl Missing<'_> {
-    /// The mark of a missing file that this one equals. If it `is_new`, it may also be an edit.
-    pub fn find(&self, local: &impl Local, path: &str, file: &Stat, is_new: bool) -> Option<Kind> {
-        let name = names::file_name(path);
-        let may_be_guessed = is_new && names::gitignore_folder(path).is_none();
-        let named = self.names.get(name).filter(|_| may_be_guessed);
-        if self.samples.is_empty() && self.extensions.is_empty() {
-            return named.copied();
+impl<'a> Missing<'a> {
+    /// The mark of a missing file that has the contents of this one.
+    pub fn with_contents(&self, local: &impl Local, path: &str, file: &Stat) -> Option<Kind> {
+        let samples = Some(&self.samples).filter(|it| !it.is_empty())?;
+        samples.get(&sample(local, path, file.size)).copied()
+    }
+
+    /// The mark of a file that may have become this new one in the present run.
+    pub fn before(&self, path: &str) -> Option<Kind> {
+        if names::is_in_trash(path) {
+            return self.strongest;
         }
-        let may_be_edit = is_new && !self.named_excerpts.is_empty();
-        // An edit may have added text above the excerpt.
-        let start = local.read_start(path, SAMPLE_BYTES * if may_be_edit { 4 } else { 1 });
-        let windows = start.windows(EXCERPT_BYTES).take_while(|_| may_be_edit);
-        // Notes with different names that share a line usually come from one template.
-        let may_be_new_note = names::is_document(path) && !names::is_in_trash(path);
-        let edited = windows.map(xxh3_64).filter_map(|excerpt| {
-            let any = self.excerpts.get(&excerpt).filter(|it| !(it.1 && may_be_new_note));
-            any.map(|(kind, _)| kind).max(self.named_excerpts.get(&(excerpt, name)))
-        });
-        let alike = self.extensions.get(&extension(path));
-        let alike = alike.filter(|_| may_be_guessed && file.size > 0);
-        let equal = self.samples.get(&sample(&start, file.size));
-        edited.chain(named).chain(alike).chain(equal).copied().max()
+        let (_, mark) = self.vanished.get(names::file_name(path))?;
+        names::gitignore_folder(path).is_none().then_some(mark.kind())
+    }
+
+    /// The path of a file with this name and size that has vanished in the present run.
+    pub fn path_of(&self, name: &str, size: u64) -> Option<&'a str> {
+        self.vanished.get(name).filter(|(_, mark)| mark.size == size).map(|(path, _)| *path)
     }
 }
 
-/// A file's extension in lower case; empty if it has none.
-fn extension(path: &str) -> String {
-    names::file_name(path).rsplit_once('.').map_or("", |(_, it)| it).to_lowercase()
-}
-
 /// A hash of a file's size and start. It is 0 for an empty file, which resembles no other.
-fn sample(start: &[u8], size: u64) -> u64 {
-    if size == 0 { 0 } else { xxh3_64_with_seed(&start[..start.len().min(SAMPLE_BYTES)], size) }
-}
-
-/// A hash of the middle of a text's longest line, which is the least likely to be from a template.
-/// It is 0 if all lines are short, and for binary files, whose headers are alike.
-fn excerpt(start: &[u8]) -> u64 {
-    let longest = start.split(|byte| *byte == b'\n').max_by_key(|line| line.len());
-    let line = longest.filter(|line| line.len() >= EXCERPT_BYTES && !start.contains(&0));
-    line.map_or(0, |line| xxh3_64(&line[(line.len() - EXCERPT_BYTES) / 2..][..EXCERPT_BYTES]))
+fn sample(local: &impl Local, path: &str, size: u64) -> u64 {
+    if size == 0 { 0 } else { xxh3_64_with_seed(&local.read_start(path, SAMPLE_BYTES), size) }
 }
 
 /// Whether a program has saved a file under this earlier path, in order to rename it.

@@ -9,8 +9,10 @@ use crate::patterns::{self, Patterns, is_exclusion};
 
 /// Maximum bytes of a `.gitignore`, which anybody who may write scrolls can create.
 pub const BYTES_MAX: u64 = 1 << 20;
-/// A note and a folder with names that nobody chooses. A rule that lists one is a catch-all.
-const PROBES: [(&str, bool); 2] = [("=any note=.md", false), ("=any folder=", true)];
+/// A name that nobody chooses.
+pub const ANY_NOTE: &str = "=any note=.md";
+/// A note and a folder with such names. A rule that lists one is a catch-all.
+const PROBES: [(&str, bool); 2] = [(ANY_NOTE, false), ("=any folder=", true)];
 /// Maximum catch-all rules that are looked for with each probe. Each takes one pass over the file.
 const CATCH_ALLS_MAX: usize = 4;
 
@@ -31,8 +33,15 @@ impl RuleFile {
         let contents = source.contents.as_deref().filter(|it| it.len() as u64 <= BYTES_MAX);
         let ignores_case = naming.ignores_case || source.ignores_case == Some(true);
         let naming = Naming { ignores_case, ..naming };
+        let is_in_repository = source.ignores_case.is_some();
         let compile = |lines: &[String]| {
-            Patterns::parse(lines.iter().map(String::as_str), naming, |_, _| {}).ok()
+            let lines = lines.iter().map(String::as_str);
+            if is_in_repository {
+                // Git matches nothing with `./`, and that reading must not take a rule back.
+                let lines = lines.map(|it| if it.starts_with("!./") { "" } else { it });
+                return Patterns::of_git(lines, naming, |_, _| {}).ok();
+            }
+            Patterns::parse(lines, naming, |_, _| {}).ok()
         };
         let lines = contents.map_or_default(lines_of);
         let all = contents.and_then(|_| compile(&lines));
@@ -44,7 +53,7 @@ impl RuleFile {
                 file.specific = compile(&rest).map(|patterns| (rest, patterns));
             }
         }
-        file.typos = Typos::of(&file.lines, &file.source.base, file.source.ignores_case.is_some());
+        file.typos = Typos::of(&file.lines, &file.source.base, is_in_repository);
         file
     }
 

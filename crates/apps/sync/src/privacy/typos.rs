@@ -1,14 +1,13 @@
 //! What a mistyped ignore rule evidently means, and which files are misnamed ignore files.
 //!
 //! Such a reading only holds files back. It releases none, and the exact rule keeps git's meaning.
-//! The regular expressions are in `router/explorer/typos.json`, because the explorer uses them too.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
 use regex_automata::meta::Regex;
-use serde::Deserialize;
 
+use crate::name_table::{TABLE, compile};
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE, Naming};
 use crate::patterns::{self, Patterns};
 
@@ -18,20 +17,9 @@ const REPEATS_MAX: usize = 16;
 /// The characters of usual rules, besides letters and digits.
 const PLAIN: &str = "/._-*?[]~$";
 
-#[derive(Deserialize)]
-struct Table {
-    file_name: String,
-    /// The mistake, the expression that finds it, and its replacement.
-    repairs: Vec<(String, String, String)>,
-}
-
-#[expect(clippy::expect_used, reason = "the table is a constant, and the tests use it")]
-static TABLE: LazyLock<(Regex, Vec<(Regex, String)>)> = LazyLock::new(|| {
-    let json = include_str!("../../../../../router/explorer/typos.json");
-    let table: Table = serde_json::from_str(json).expect("it is valid");
-    let compile = |pattern: &str| Regex::new(&format!("(?m){pattern}")).expect("it is valid");
-    let repairs = table.repairs.into_iter().map(|(_, find, replace)| (compile(&find), replace));
-    (compile(&table.file_name), repairs.collect())
+static FILE_NAME: LazyLock<Regex> = LazyLock::new(|| compile("m", &TABLE.file_name));
+static REPAIRS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
+    TABLE.repairs.iter().map(|(_, find, new)| (compile("m", find), new.as_str())).collect()
 });
 
 /// The other readings of a file's rules. They ignore case.
@@ -85,7 +73,7 @@ fn repairs(line: &str, base: &str) -> Vec<String> {
     }
     let mut text = line.to_owned();
     for _ in (0..REPEATS_MAX).take_while(|_| !is_plain(line)) {
-        let next = TABLE.1.iter().fold(text.clone(), |it, (find, new)| replaced(it, find, new));
+        let next = REPAIRS.iter().fold(text.clone(), |it, (find, new)| replaced(it, find, new));
         if std::mem::replace(&mut text, next) == text {
             break;
         }
@@ -136,5 +124,5 @@ pub fn meant_name(name: &str, naming: Naming) -> Option<&'static str> {
     let meant = if lower.contains("git") { GITIGNORE_FILE } else { IGNORE_FILE };
     let is_right = meant == if naming.ignores_case { lower.as_str() } else { name };
     let is_similar = lower.contains("gnor") || lower.contains("ngor");
-    (!is_right && is_similar && TABLE.0.is_match(&lower)).then_some(meant)
+    (!is_right && is_similar && FILE_NAME.is_match(&lower)).then_some(meant)
 }

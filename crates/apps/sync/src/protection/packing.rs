@@ -53,29 +53,23 @@ impl Protection {
             (path.as_str(), verdict.as_ref().filter(|it| may_pack(trees, path, stat, it)))
         });
         let files: Vec<_> = files.collect();
-        // The number of files in each top, and whether a person may edit one of them.
         let known = self.privacy.memory.folders.tops();
-        let mut tops: HashMap<_, _> =
-            known.iter().map(|(path, top)| (path.as_str(), (top.files, false))).collect();
+        let mut tops: HashMap<_, _> = known.iter().map(|(it, top)| (&**it, top.files)).collect();
         let packable = || files.iter().filter_map(|(path, it)| Some((*path, (*it)?)));
         for (path, verdict) in packable() {
             tops.entry(verdict.entry(path)).or_default();
         }
-        for (path, verdict) in packable() {
+        for (path, _) in packable() {
             let top = names::prefixes_of(path).find(|it| tops.contains_key(it)).unwrap_or(path);
-            let (count, is_personal) = tops.entry(top).or_default();
-            *count += 1;
-            *is_personal = *is_personal
-                || verdict.kind >= Some(Kind::Private)
-                || names::is_document(path)
-                || !names::is_generated(path);
+            *tops.entry(top).or_default() += 1;
         }
-        let is_worth_it = |top: &&str| !tops[top].1 || tops[top].0 > local.small_folder_files();
         let mut packs = BTreeMap::new();
         let mut contexts = HashMap::new();
         for (folder, known) in &mut scan.listed {
             let top = names::prefixes_of(folder).find(|it| tops.contains_key(it));
-            let Some(top) = top.filter(is_worth_it) else { continue };
+            let Some(top) = top.filter(|it| tops[it] > local.small_folder_files()) else {
+                continue;
+            };
             let context =
                 *contexts.entry(top).or_insert_with(|| context(&self.privacy, trees, top));
             let (known, top_bytes) = (std::mem::take(known), top.len() as u32);

@@ -4,7 +4,7 @@ use std::fs;
 use std::rc::Rc;
 
 use ranch_sync::names::Naming;
-use ranch_sync::{Options, Outcome, Problem};
+use ranch_sync::{Options, Outcome};
 
 use crate::world::folder::{DiskFolder, Folder as _};
 use crate::world::{CLIENT, MemoryFolder, Syncable, World};
@@ -59,13 +59,10 @@ fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
         folder.save("deps/p1/lib/new.csv", b"new", true);
         folder.save("deps/p2/lib/0.csv", b"rewritten", true);
         folder.save("deps/p3/lib/1.csv", b"rewritten too", true);
-        let longer = [fs::read(at("deps/p4/lib/2.csv")).unwrap(), b"more".into()].concat();
-        folder.save("deps/p4/lib/2.csv", &longer, true);
         settle(&world, outside);
         assert!(folder.move_file("deps/p1/lib/new.csv", "new.txt"));
         assert!(folder.move_file("deps/p2/lib/0.csv", "renamed.md"));
         copy_out("deps/p3/lib/1.csv", "1.csv");
-        copy_out("deps/p4/lib/2.csv", "edited.md");
         copy_out("deps/p5/lib/3.csv", "copied.md");
         fs::hard_link(at("deps/p6/lib/4.csv"), at("linked.md")).unwrap();
         assert!(folder.move_folder("deps/p7", "package"));
@@ -74,38 +71,6 @@ fn no_file_leaves_an_ignored_folder_that_scans_have_skipped() {
         folder.save("b.md", b"public too", true);
         sync(&world);
         assert_eq!(scrolls(&world), ["a.md", "b.md"], "{rule_file}");
-    }
-}
-
-#[test]
-fn a_skipped_file_stays_out_if_it_is_rewritten_copied_and_deleted() {
-    let cases = [
-        ("deps/p1/lib/0.csv", "new.csv", "deps/p1/lib/0.csv"),
-        ("deps/p1/lib/0.csv", "letters/new.csv", "deps/p1/"),
-        ("deps/p1/pay.csv", "table.CSV", "deps/"),
-    ];
-    for (rule_file, (from, to, deleted)) in RULE_FILES.iter().flat_map(|it| cases.map(|c| (it, c)))
-    {
-        let (world, outside) = with_ignored_folder(rule_file, "deps", "csv");
-        let folder = &world.machines[0].folder;
-        folder.save("deps/p1/pay.csv", b"1,2", true);
-        settle(&world, outside);
-        fs::write(folder.path().join(from), "rewritten").unwrap();
-        settle(&world, outside);
-        folder.save(to, b"rewritten", true);
-        for path in folder.files().keys().filter(|it| it.starts_with(deleted)) {
-            folder.delete(path);
-        }
-        folder.save("photo.png", b"\x89PNG\0", true);
-        let problem = sync(&world).problems.remove(to);
-        assert_eq!(scrolls(&world), ["a.md", "photo.png"], "{rule_file}: {to}");
-        let Some(Problem::Remembered { rule }) = problem else { panic!("{to}: {problem:?}") };
-        folder.save("later.md", b"public too", true);
-        sync(&world);
-        assert_eq!(scrolls(&world), ["a.md", "later.md", "photo.png"], "{rule_file}: {to}");
-        folder.set_ignore_file(&format!("deps/\n{rule}\n"));
-        sync(&world);
-        assert!(world.tenant.borrow().files().contains_key(to), "{rule_file}: {to}");
     }
 }
 
@@ -127,21 +92,6 @@ fn a_note_among_skipped_files_holds_back_its_copies_and_nothing_else() {
         assert_eq!(scrolls(&world), ["a.md", "b.md"], "{rule_file}");
         assert_eq!(world.tenant.borrow().files()["a.md"], b"public", "{rule_file}");
     }
-}
-
-#[test]
-fn a_small_ignored_folder_holds_back_no_file_for_its_extension() {
-    let world = World::<DiskFolder>::new(0, Naming::default());
-    let folder = &world.machines[0].folder;
-    folder.save(".gitignore", b"out/\n", true);
-    folder.save("out/bundle.js", b"built", true);
-    for _ in 0..10 {
-        settle(&world, 2);
-    }
-    folder.delete("out/bundle.js");
-    folder.save("main.js", b"written", true);
-    sync(&world);
-    assert_eq!(scrolls(&world), ["main.js"]);
 }
 
 #[test]

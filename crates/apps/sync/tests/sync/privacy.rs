@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use ranch_sync::names::Naming;
+use ranch_sync::names::{self, Naming};
 use ranch_sync::{Deletions, Disk, Explanation, Local, Options, Problem};
 
 use crate::protection::{Setup, suggested};
 use crate::world::World;
-use crate::world::folder::{DiskFolder, Folder as _};
+use crate::world::folder::{DiskFolder, Folder};
 use crate::world::git::{COPIES, git};
 
 const AGENT_RULES: &str = "*\n!*/\n!*.py\n";
@@ -105,27 +105,209 @@ fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
 }
 
 #[test]
-fn rules_follow_a_folder_that_the_ranch_renames() {
+fn rules_follow_a_renamed_folder() {
+    let renames: [fn(&World<DiskFolder>, &str, &str); 5] = [
+        |it, from, to| {
+            let _ = it.tenant.borrow_mut().rename(&format!("{from}/"), &format!("{to}/")).unwrap();
+        },
+        |it, from, to| it.move_folder(0, from, to),
+        |it, from, to| {
+            it.move_folder(0, from, to);
+            it.write(0, &format!("{from}/.keep"), b"a new folder with the old name");
+        },
+        |it, from, to| move_each(&it.machines[0].folder, from, to, false),
+        |it, from, to| move_each(&it.machines[0].folder, from, to, true),
+    ];
     for (file, rule) in [
         ("d/.ranchignore", "my-*"),
         (".ranchignore", "d/my-*"),
         (".ranchignore", "d\\my-*"),
+        (".ranchignore", "d/*.md\n!d/?.md"),
         (".gitignore", "d/my-*"),
-        (".gitignore", "**/d/*\n!/d/a.md"),
+        (".gitignore", "**/d/*.md\n!/d/?.md"),
         (".git/info/exclude", "/d/my-*"),
     ] {
-        let world = World::<DiskFolder>::new(0, Naming::default());
-        let sync = || world.sync_with(0, Options::default()).unwrap();
-        world.write(0, file, rule.as_bytes());
-        world.write(0, "d/a.md", b"public");
-        sync();
-        for (from, to) in [("d/", "between/"), ("between/", "e/")] {
-            world.tenant.borrow_mut().rename(from, to).unwrap();
+        for (number, rename) in renames.into_iter().enumerate() {
+            let world = World::<DiskFolder>::new(0, Naming::default());
+            let sync = || world.sync_with(0, Options::default()).unwrap();
+            world.write(0, file, rule.as_bytes());
+            world.write(0, "d/a.md", b"public");
+            world.write(0, "d/b.md", b"public too");
             sync();
+            rename(&world, "d", "between");
+            sync();
+            rename(&world, "between", "e");
+            if number == 0 {
+                sync();
+            }
+            world.write(0, "e/my-diary.md", b"private");
+            world.write(0, "e/c.md", b"new");
+            sync();
+            let mut notes = world.tenant.borrow().files();
+            notes.retain(|path, _| names::is_document(path));
+            let notes: Vec<_> = notes.into_keys().collect();
+            assert_eq!(notes, ["e/a.md", "e/b.md", "e/c.md"], "{rule} stays behind: {number}");
         }
-        world.write(0, "e/my-diary.md", b"private");
-        assert_eq!(suggested(&sync()), "!e/my-diary.md\n", "{rule}");
-        assert!(world.tenant.borrow().files().keys().filter(|it| *it != file).eq(["e/a.md"]));
+    }
+}
+
+/// Renames a folder file by file. With `rewrites`, each gets a new inode, as in a checkout.
+fn move_each(folder: &impl Folder, from: &str, to: &str, rewrites: bool) {
+    for (path, contents) in folder.files() {
+        let Some(new) = path.strip_prefix(&format!("{from}/")).map(|it| format!("{to}/{it}"))
+        else {
+            continue;
+        };
+        assert!(
+            folder.move_file(&path, &new) && (!rewrites || folder.save(&new, &contents, false))
+        );
+    }
+}
+
+#[test]
+fn a_left_out_folder_stays_out_if_a_new_one_takes_its_name() {
+    for file in [".gitignore", ".ranchignore"] {
+        let world = World::<DiskFolder>::new(0, Naming::default());
+        world.write(0, file, b"Diary/");
+        world.write(0, "Diary/2026/a.md", b"private");
+        world.sync_with(0, Options::default()).unwrap();
+        world.write(0, "Diary/2026/b.md", b"no sync has seen this");
+        assert!(world.machines[0].folder.move_folder("Diary/2026", "Archive"));
+        world.write(0, "Diary/2026/c.md", b"private too");
+        world.sync_with(0, Options::default()).unwrap();
+        assert!(world.tenant.borrow().files().keys().all(|it| it == file), "{file}");
+    }
+}
+
+#[test]
+fn moving_the_last_file_of_a_folder_is_no_rename() {
+    let setup = Setup::new(&[(".gitignore", "Diary/"), ("Diary/a.md", "private")]);
+    setup.sync();
+    assert!(setup.folder.move_file("Diary/a.md", "Trips/a.md"));
+    setup.save("Trips/b.md", "public");
+    setup.sync();
+    assert_eq!(setup.scrolls(), [".gitignore", "Trips/b.md"]);
+}
+
+#[test]
+fn a_released_or_restored_folder_keeps_syncing_under_a_new_name() {
+    let setup = Setup::new(&[(".gitignore", "Files/\n.trash/"), ("Files/a.md", "public")]);
+    setup.sync();
+    setup.save("Files/my.md", "private");
+    setup.folder.set_ignore_file("!/Files/\nmy.md");
+    setup.sync();
+    for (from, to) in [("Files", "Notes"), ("Notes", ".trash/Notes"), (".trash/Notes", "Back")] {
+        setup.world.move_folder(1, from, to);
+        setup.sync();
+    }
+    setup.save("Back/b.md", "new");
+    setup.sync();
+    assert_eq!(setup.scrolls(), [".gitignore", "Back/a.md", "Back/b.md"]);
+}
+
+#[test]
+fn contents_are_forgotten_once_they_vanish_from_a_trash() {
+    for (has_new_inode, is_seen_empty) in [(false, false), (false, true), (true, true)] {
+        let setup = Setup::new(&[("Diary/a.md", "template")]);
+        setup.folder.set_ignore_file("Diary/\n.trash/");
+        setup.sync();
+        assert!(setup.folder.move_file("Diary/a.md", ".trash/a.md"));
+        assert!(setup.folder.save(".trash/a.md", b"template", !has_new_inode));
+        setup.sync();
+        setup.folder.delete(".trash/a.md");
+        if is_seen_empty {
+            setup.sync();
+        }
+        setup.save("monday.md", "template");
+        setup.sync();
+        assert_eq!(setup.scrolls(), ["monday.md"], "an emptied trash holds back a note");
+        // A synced note may take the same way.
+        for (from, to) in [("monday.md", ".trash/a.md"), (".trash/a.md", "monday.md")] {
+            assert!(setup.folder.move_file(from, to));
+            setup.sync();
+        }
+        assert_eq!(setup.scrolls(), ["monday.md"]);
+    }
+}
+
+#[test]
+fn a_path_is_free_again_after_a_visit_of_a_private_file() {
+    let setup = Setup::new(&[("Diary/Untitled.md", "private")]);
+    setup.folder.set_ignore_file("Diary/");
+    setup.sync();
+    assert!(setup.folder.move_file("Diary/Untitled.md", "Untitled.md"));
+    setup.sync();
+    assert!(setup.folder.save("Untitled.md", b"still private", false));
+    setup.sync();
+    setup.folder.delete("Untitled.md");
+    setup.sync();
+    assert!(setup.scrolls().is_empty());
+    setup.save("Untitled.md", "public");
+    setup.sync();
+    assert_eq!(setup.scrolls(), ["Untitled.md"]);
+}
+
+#[test]
+fn the_latest_contents_of_a_moved_file_identify_it() {
+    let setup = Setup::new(&[(".gitignore", "/a.md"), ("a.md", "private")]);
+    setup.sync();
+    setup.save("a.md", "edited");
+    assert!(setup.folder.move_file("a.md", "b.md"));
+    setup.sync();
+    setup.folder.delete("b.md");
+    setup.sync();
+    setup.save("c.md", "edited");
+    setup.sync();
+    assert_eq!(setup.scrolls(), [".gitignore"]);
+}
+
+#[test]
+fn a_private_file_may_arrive_late_in_a_copy_of_its_folder() {
+    let world = World::<DiskFolder>::new(0, Naming::default());
+    let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
+    world.write(0, ".gitignore", b"/a.md");
+    world.write(0, "a.md", b"private");
+    sync().unwrap();
+    assert!(folder.move_file("a.md", "b.md"));
+    sync().unwrap();
+    world.stop(0);
+    let original = folder.path().with_file_name("original");
+    fs::rename(folder.path(), &original).unwrap();
+    for path in [".ranch-sync/state", ".gitignore"] {
+        assert!(folder.save(path, &fs::read(original.join(path)).unwrap(), true));
+    }
+    sync().unwrap();
+    world.write(0, "b.md", b"edited in the original");
+    sync().unwrap();
+    assert!(world.tenant.borrow().files().keys().eq([".gitignore"]));
+}
+
+#[test]
+fn a_file_that_vanishes_holds_back_its_name_and_the_trash_for_one_run() {
+    let text = "This long line of a private file would once have identified it.\n";
+    for from in ["Own/credentials.json", "Own/.token", "Own/diary.md", "Own/run.log"] {
+        for (file, is_later) in
+            [(".gitignore", false), (".ranchignore", false), (".gitignore", true)]
+        {
+            let world = World::<DiskFolder>::new(0, Naming::default());
+            world.write(0, file, b"Own/");
+            world.write(0, from, text.as_bytes());
+            world.sync(0).unwrap();
+            // The write reports the path to the running sync.
+            world.write(0, from, text.as_bytes());
+            world.machines[0].folder.delete(from);
+            if is_later {
+                world.sync(0).unwrap();
+            }
+            let name = names::file_name(from);
+            let paths = [name, ".trash/other.dat", &format!("new-{name}"), "excerpt.txt"];
+            for path in paths {
+                world.write(0, path, format!("{text}{path}").as_bytes());
+            }
+            world.sync(0).unwrap();
+            let arrived = paths.map(|it| world.tenant.borrow().files().contains_key(it));
+            assert_eq!(arrived, [is_later, is_later, true, true], "{file}: {from}");
+        }
     }
 }
 
@@ -146,18 +328,6 @@ fn a_note_is_recognized_if_git_or_an_editor_writes_it_elsewhere() {
         setup.sync();
         assert_eq!(setup.scrolls(), ["synced.md"], "{to}");
         assert_eq!(setup.scroll("synced.md").unwrap(), "public");
-    }
-}
-
-#[test]
-fn an_edited_note_stays_out_if_it_leaves_a_folder_that_git_ignores() {
-    let text = "Dear diary, this line is nobody's business.\n";
-    for to in ["a.md", ".trash/a-1.md"] {
-        let setup = Setup::new(&[(".gitignore", "Diary/"), ("Diary/a.md", text)]);
-        setup.sync();
-        setup.folder.delete("Diary/a.md");
-        setup.save(to, &format!("{text}more"));
-        assert_eq!((setup.sync().held(), setup.scrolls().len()), (1, 1), "{to}");
     }
 }
 
@@ -327,22 +497,6 @@ fn a_secret_is_recognized_after_a_rename_and_a_new_version() {
 }
 
 #[test]
-fn a_vanished_file_is_recognized_by_its_contents_or_name_and_not_by_its_size() {
-    let secret = "token = 0123456789abcdef0123456789abcdef\n";
-    for from in ["credentials.json", ".env", "passwords.md"] {
-        let setup = Setup::new(&[(".gitignore", &format!("/{from}")), (from, secret)]);
-        setup.sync();
-        setup.folder.delete(from);
-        setup.save("c.txt", &format!("user = me\n{secret}"));
-        for path in ["other.json", "env.txt", "d/plan.md", &format!("d/{from}")] {
-            setup.save(path, &"x".repeat(secret.len()));
-        }
-        assert_eq!(suggested(&setup.sync()), format!("!/c.txt\n!d/{from}\n"));
-        assert_eq!(setup.scrolls().len(), 4);
-    }
-}
-
-#[test]
 fn a_copy_stays_out_with_its_original() {
     let setup = Setup::new(&[("diary 2.md", "synced")]);
     setup.sync();
@@ -482,9 +636,7 @@ fn a_new_file_stays_out_with_its_renamed_folder() {
         setup.sync();
         setup.save(&path("c.yml"), "2");
         setup.save(&path("d.md"), "3");
-        for name in ["a/b.yml", "c.yml", "d.md"] {
-            assert!(setup.folder.move_file(&path(name), &format!("moved/{name}")));
-        }
+        assert!(setup.folder.move_folder(folder, "moved"));
         setup.sync();
         assert_eq!(setup.scrolls(), [".gitignore"]);
     }

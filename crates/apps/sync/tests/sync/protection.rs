@@ -363,7 +363,7 @@ fn a_rule_overrides_a_heuristic_but_not_a_key() {
     let problems = setup.sync().problems;
     assert!(problems["sum.txt"].to_string().ends_with(": !/sum.txt"));
     assert!(matches!(problems["both.txt"], Problem::Secret(_)) && setup.scrolls().is_empty());
-    setup.folder.set_ignore_file("!*.txt\n!/both.txt");
+    setup.folder.set_ignore_file("!/sum.txt\n!/both.txt");
     setup.sync();
     assert_eq!(setup.scrolls(), ["sum.txt"]);
 }

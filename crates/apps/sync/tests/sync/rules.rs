@@ -111,6 +111,7 @@ fn patterns_count_characters_and_have_no_alternatives() {
         ("tab\t", "tab", "tab\t"),
         ("space\\ ", "space ", "space"),
         ("?.md", "🐎.md", "да.md"),
+        ("??.md", "é.md", "дать.md"),
         ("M?ller/", "Müller/a", "Mueller/a"),
         ("[äö]l", "öl", "ül"),
         ("[^ä]l", "öl", "äl"),

@@ -1,4 +1,4 @@
-//! Keeps out of a folder import what `.ranchignore` lists, and secrets that no `!` rule asks for.
+//! Keeps out of a folder import what a sync would leave out.
 
 use std::fs::Metadata;
 use std::io;
@@ -7,7 +7,7 @@ use std::path::Path;
 use ranch_api::secrets::Secrets;
 use ranch_http_client::api::Source;
 use ranch_sync::names::normalized;
-use ranch_sync::{ImportRules, SyncError};
+use ranch_sync::{ImportRules, Objection, SyncError};
 
 use crate::account::secrets;
 use crate::transfer::text_folder::FolderEntry;
@@ -30,7 +30,7 @@ impl<'a> Filter<'a> {
     }
 
     /// Why a file is left out, if a rule says so. `name` is its path within the folder.
-    pub fn objection(&self, name: &str, file: &Metadata) -> Option<String> {
+    pub fn objection(&self, name: &str, file: &Metadata) -> Option<Objection> {
         self.rules.objection(&normalized(name), file, self.secrets.is_none())
     }
 

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use ranch_http_client::api::{self, Attributes, Hasher};
 use ranch_proto::Coordinate;
+use ranch_sync::Objection;
 use ranch_sync::names::{normalized, prefixes_of};
 
 use super::Totals;
@@ -28,6 +29,8 @@ use crate::transfer::text_folder::{self, FolderEntry, Scope};
 /// Maximum bytes of a file that stays in memory, and of all such files.
 const KEPT_FILE_BYTES_MAX: usize = 64 << 10;
 const KEPT_BYTES_MAX: usize = 128 << 20;
+/// Maximum files of a left-out folder that are reported one by one.
+const NAMED_FILES_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TextFolder {
@@ -103,6 +106,7 @@ pub fn find(
     };
     let hashes = Hashes::read(hashes, folder);
     let checked = parallel::map(entries, |entry| check(entry, &record, &filter, &hashes, &room));
+    let mut left_out = BTreeMap::<_, Vec<_>>::new();
     for (entry, checked) in entries.iter().zip(checked) {
         let shown = entry.path.display();
         if checked.is_err() {
@@ -118,9 +122,21 @@ pub fn find(
                     found.problems.push(format!("{other}: {shown} has the same path; rename one"));
                 }
             }
+            Err(Skip::LeftOut(Objection { entry, reason })) => {
+                left_out.entry((entry, reason)).or_default().push(shown);
+            }
             Err(Skip::Other(reason)) => found.skipped.push(format!("{shown}: {reason}")),
             Err(Skip::Problem(reason)) => found.problems.push(format!("{shown}: {reason}")),
         }
+    }
+    for ((entry, reason), files) in left_out {
+        if files.len() > NAMED_FILES_MAX {
+            let (shown, count) = (folder.join(&entry), files.len());
+            found.skipped.push(format!("{}, with {count} files: {reason}", shown.display()));
+        } else {
+            found.skipped.extend(files.iter().map(|shown| format!("{shown}: {reason}")));
+        }
+        coverage.skipped.insert(entry);
     }
     if !files.is_empty() {
         let totals = files.values().fold(Totals::default(), |sum, (_, one)| sum.plus(*one));
@@ -139,6 +155,8 @@ pub fn find(
 
 /// Why a file is not imported.
 enum Skip {
+    /// A rule keeps it private.
+    LeftOut(Objection),
     /// It is not meant to be imported.
     Other(String),
     /// It should be imported, but cannot be.
@@ -168,8 +186,8 @@ fn check(
     }
     let problem = |error: io::Error| Skip::Problem(error.to_string());
     let metadata = entry.path.metadata().map_err(problem)?;
-    if let Some(reason) = filter.objection(name, &metadata) {
-        return other(&reason);
+    if let Some(objection) = filter.objection(name, &metadata) {
+        return Err(Skip::LeftOut(objection));
     }
     let media_type = record.media_type(name).cloned();
     let key = hashes.key(name, &metadata, filter.secrets_for(name).as_ref());
@@ -179,7 +197,8 @@ fn check(
         Ok(FolderFile { at, path, kept, media_type: media_type.clone(), hash, attributes, key })
     };
     if let Some(Checked(hash, with_lost_text)) = key.and_then(|key| hashes.get(key)).cloned() {
-        let totals = Totals { scrolls: 1, bytes: metadata.len(), with_lost_text, checksum: None };
+        let totals =
+            Totals { scrolls: 1, bytes: metadata.len(), with_lost_text, ..Totals::default() };
         return Ok((file(hash, Attributes::of_file(&metadata), None)?, totals));
     }
     let (source, attributes) = read(&entry.path).map_err(problem)?;

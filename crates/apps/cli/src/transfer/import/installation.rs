@@ -244,6 +244,17 @@ impl Installation {
                             counted_as(extent.with_lost_text, "scroll contains", "scrolls contain")
                         ));
                     }
+                    let has_empty_texts = extent.empty_texts > 0;
+                    if let Some(first) =
+                        has_empty_texts.then(|| source.first_empty_text()).flatten()
+                    {
+                        self.remarks.push(format!(
+                            "skipped: {}: {} an empty text, which no scroll can have; the first is \
+                             {first}",
+                            source.name,
+                            counted_as(extent.empty_texts, "line has", "lines have")
+                        ));
+                    }
                     data.files.push((source, extent));
                 }
                 Err(error) => {

@@ -230,8 +230,12 @@ impl Source {
         let mut extent = Totals::default();
         let (mut writer, mut text_so_far) = (PhextWriter::new(), Vec::new());
         let mut checksum = Checksum::new();
-        for scroll in self.scrolls()? {
+        for scroll in self.entries()? {
             let Scroll { at, payload, .. } = scroll?;
+            if self.is_empty_text(&payload) {
+                extent.empty_texts += 1;
+                continue;
+            }
             extent = extent.plus(Totals::of(&payload));
             if let (SourceFormat::Phext, Coordinate::Numeric(at), Some(text)) =
                 (&self.form, at, payload.source.in_memory())
@@ -264,6 +268,26 @@ impl Source {
 
     /// Iterates over the scrolls in the order of the file. Ends at the first error.
     pub fn scrolls(&self) -> Result<impl Iterator<Item = Result<Scroll, CliError>>, CliError> {
+        Ok(self
+            .entries()?
+            .filter(|it| !it.as_ref().is_ok_and(|it| self.is_empty_text(&it.payload))))
+    }
+
+    /// The coordinate of the first line that is skipped for its empty text.
+    pub fn first_empty_text(&self) -> Option<Coordinate> {
+        let mut scrolls = self.entries().ok()?.map_while(Result::ok);
+        scrolls.find(|it| self.is_empty_text(&it.payload)).map(|it| it.at)
+    }
+
+    /// An empty text means that there is no scroll.
+    fn is_empty_text(&self, payload: &Payload) -> bool {
+        matches!(self.form, SourceFormat::Lines)
+            && payload.size() == 0
+            && payload.media_type.is_none()
+    }
+
+    /// As [`Source::scrolls`], with the empty texts.
+    fn entries(&self) -> Result<impl Iterator<Item = Result<Scroll, CliError>>, CliError> {
         let mut rest = Some(self.unchecked_scrolls()?);
         Ok(iter::from_fn(move || {
             let next = rest.as_mut()?.next()?.and_then(|scroll| self.checked(scroll));
@@ -344,10 +368,7 @@ impl Source {
                 let error = error.to_string().replace(" line 1 column", " column");
                 self.not_lines(format!("line {number}: {error}"))
             })?;
-            // An empty text means that there is no scroll.
-            if line.text.as_deref() != Some("") || line.base64.is_some() {
-                return scroll_of(line, file, Arc::clone(phext), self).map(Some);
-            }
+            return scroll_of(line, file, Arc::clone(phext), self).map(Some);
         }
         Ok(None)
     }
@@ -498,6 +519,26 @@ mod tests {
         let read =
             scrolls.iter().map(|scroll| (&*scroll.phext, str::from_utf8(scroll.bytes()).unwrap()));
         assert_eq!(read.collect::<Vec<_>>(), [("p", "-\0\n"), (DEFAULT_PHEXT, "two")]);
+    }
+
+    #[test]
+    fn empty_texts_are_counted_and_whole_numbers_may_have_a_fraction() {
+        let line = |rest: &str| {
+            let lines =
+                format!("{{\"c\":\"a\",\"text\":\"\"}}\n{{\"c\":\"b\",\"text\":\"x\",{rest}}}");
+            source(SourceFormat::Lines, lines.as_bytes())
+        };
+        let source = line(r#""ttl_s":86400.0,"mtime_ms":1.7e12"#);
+        let Totals { scrolls, empty_texts, .. } = source.measure().unwrap();
+        assert_eq!((scrolls, empty_texts), (1, 1));
+        assert_eq!(source.first_empty_text().unwrap().to_string(), "a");
+        let payload = source.scrolls().unwrap().next().unwrap().unwrap().payload;
+        assert_eq!(payload.ttl_s, Some(86_400));
+        assert_eq!(payload.attributes.mtime_ms, Some(1_700_000_000_000));
+        for number in ["1.5", "-1", "1e30"] {
+            let error = line(&format!(r#""ttl_s":{number}"#)).measure().unwrap_err().to_string();
+            assert!(error.contains("line 2") && error.contains("a whole number"), "{error}");
+        }
     }
 
     #[test]

@@ -1,0 +1,30 @@
+//! The names and mistakes that the rules for uploads know. They are in a file of the explorer,
+//! which applies them in the browser. An expression must mean the same in Rust and in JavaScript.
+
+use std::sync::LazyLock;
+
+use regex_automata::meta::Regex;
+use serde::Deserialize;
+
+#[derive(Deserialize)]
+pub struct NameTable {
+    /// Matches the names that people give to an ignore file, in lower case.
+    pub file_name: String,
+    /// What git, editors, file managers and other sync tools add to the name of a copy. The groups
+    /// are the parts of the original name.
+    pub copy_name: String,
+    /// Rules for the temporary files of editors, browsers and systems, and for the vault marker.
+    pub temporary: Vec<String>,
+    /// A mistake in a rule, the expression that finds it, and its replacement.
+    pub repairs: Vec<(String, String, String)>,
+}
+
+#[expect(clippy::expect_used, reason = "the table is a constant, and the tests use it")]
+pub static TABLE: LazyLock<NameTable> = LazyLock::new(|| {
+    serde_json::from_str(include_str!("../../../../router/explorer/typos.json")).expect("valid")
+});
+
+#[expect(clippy::expect_used, reason = "the table is a constant, and the tests use it")]
+pub fn compile(flags: &str, expression: &str) -> Regex {
+    Regex::new(&format!("(?{flags}){expression}")).expect("it is valid")
+}
