@@ -479,7 +479,9 @@ test('keys and data of Ranch are not uploaded', { skip }, async (t) => {
     'run/node1/identity.toml': 'boot_nonce = "00"',
     'old/ranch-backup': 'ranch-backup 1',
     'old/index': 'chunks',
-    '.ranchignore': 'Tax.md\nDiary/  # private',
+    '.ranchignore': 'Tax.md\nDiary/  # private\n!/Key.md\n!/Keys/',
+    'Key.md': `ghp_${'0a1B'.repeat(9)}`,
+    'Keys/a.md': `ghp_${'0a1B'.repeat(9)}`,
     '.git/info/exclude': '*.log',
     'Tax.md': 'private',
     'Diary/Monday.md': 'private',
@@ -496,14 +498,14 @@ test('keys and data of Ranch are not uploaded', { skip }, async (t) => {
   await press(page, 'Upload a folder');
   await (await chooser).setFiles(join(folder, 'home'));
   await answer(page, '');
-  await page.getByText('Uploaded 1 of 9 files').waitFor();
+  await page.getByText('Uploaded 2 of 11 files').waitFor();
   const named = await page.locator('.rows').innerText();
   assert.match(named, /Setup.md\s+contains a key of Ranch in line 2/);
   assert.match(named, /home\/run\/\s+a data directory/);
   assert.match(named, /home\/old\/\s+a backup repository/);
   assert.match(named, /Tax.md\s+ignored by home\/.ranchignore:1:Tax.md/);
   assert.match(named, /Monday.md\s+“home\/.ranchignore:2:Diary\/ +# private” seems to mean it/);
-  assert.deepEqual(await list('own'), ['a.md', 'home/Plan.md']);
+  assert.deepEqual(await list('own'), ['a.md', 'home/Key.md', 'home/Plan.md']);
 });
 
 test('markup, scripts and remote images in notes and names stay text', { skip }, async () => {
