@@ -203,6 +203,10 @@ impl History {
         // Whatever has happened, a right file for the present members repairs the cluster.
         self.revive();
         self.take_back();
+        // A machine from an abandoned file could join during that run.
+        if !self.world.clusters.is_empty() {
+            self.world.hosts.retain(|_, it| it.cluster.is_some());
+        }
         self.draft.nodes = self.members().into_iter().collect();
         self.draft.replicas = self.world.clusters.first().map(|it| it.replicas);
         let is_settled = self

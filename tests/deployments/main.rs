@@ -110,6 +110,15 @@ async fn a_wrong_name_is_called_a_wrong_name() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_number_of_replicas_that_the_cluster_would_reject_is_refused_first() {
+    let world = running(&Draft { replicas: Some(5), ..Draft::new([1]) }).await;
+    for replicas in [3, 7] {
+        let draft = Draft { replicas: Some(replicas), ..Draft::new([1]) };
+        assert!(refusal(&world, &draft, Flags::default()).await.contains("needs as many nodes"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_skipped_machine_is_caught_up_by_a_later_run() {
     let mut world = running(&Draft { replicas: Some(5), ..Draft::new(1..=5) }).await;
     world.host(5).stop();

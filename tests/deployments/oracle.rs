@@ -167,7 +167,8 @@ impl Case<'_> {
                 .iter()
                 .all(|it| old.members.contains_key(it) && !draft.nodes.contains(it))
             && (nodes >= replicas as usize
-                || (staying().count() == old.members.len() && replicas == old.replicas));
+                || (staying().count() == old.members.len()
+                    && draft.replicas.unwrap_or(3) == old.replicas));
         // A router that has never served has no clients.
         let keeps_address = |id: u32| {
             let (host, then) = (&self.before.hosts[&id], self.files(id)[0]);
@@ -194,7 +195,8 @@ impl Case<'_> {
         let is_spared = |id: &u32| {
             old.members.get(id).is_some_and(|it| it.is_replaced)
                 && flags.skip.contains(id)
-                && staying().count() > 3
+                && old.replicas >= 3
+                && staying().filter(|it| !is_dead(it)).count() > out.len().max(2)
         };
         let all_run = members()
             .all(|it| is_dead(&it) || self.before.status(it).is_some() && self.before.is_up(it));

@@ -217,13 +217,13 @@ impl<'a> Known<'a> {
 
     /// Checks that the nodes suffice for the number of replicas after the deployment.
     pub fn check_size(&self, replicas: u32, removals: &[&Node]) -> Result<(), Refusal> {
-        let is_more = self.status.is_some_and(|it| it.replicas < replicas);
+        let is_changed = self.status.is_some_and(|it| it.replicas != replicas);
         let (replicas, staying) = (replicas as usize, self.nodes_after().len());
         // Two nodes are less available than one, so a pair may shrink.
         let is_pair = staying + removals.len() == 2;
         let (name, obstacle) = match removals.first() {
             _ if staying >= replicas => return Ok(()),
-            _ if is_more => {
+            _ if is_changed => {
                 (&self.wanted.config.cluster.name, Obstacle::TooManyReplicas { replicas })
             }
             Some(node) if !is_pair => (&node.name, Obstacle::TooFewNodes { replicas }),

@@ -114,7 +114,9 @@ impl Settings {
                 applies
             };
         let (now, new) = (status.replicas, config.cluster.replicas);
-        let is_needed = new > now || known.nodes_after().len() < now as usize;
+        // No shard may keep more replicas than there are nodes.
+        let shrinks = known.nodes_after().len() < status.nodes.len().min(now as usize);
+        let is_needed = new > now || shrinks;
         let of = |it: &Config| Some(it.cluster.replicas.into());
         let sets_replicas = compare(REPLICAS, now.into(), of, is_needed.then_some(true));
         let shards = status.shards.len() as u64;
