@@ -1,7 +1,9 @@
 //! `ranch sync` with a real cluster. The crate `ranch-sync` has the seeded tests of its engine.
 
+mod copies;
 mod everyday;
 mod large;
+mod moves;
 mod processes;
 mod secrets;
 mod status;

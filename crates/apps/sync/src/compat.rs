@@ -42,10 +42,10 @@ pub fn exempt_synced_files(state: &mut State, privacy: &mut Privacy, local: &imp
     });
 }
 
-/// An empty head that still says which releases have synced the folder.
+/// An empty head that still says which folder it belongs to, and which releases have synced that.
 pub fn reset(head: &Head) -> Head {
-    let Head { follows_gitignore, knows_exemptions, knows_git_config, .. } = *head;
-    Head { follows_gitignore, knows_exemptions, knows_git_config, ..Head::default() }
+    let Head { follows_gitignore, knows_exemptions, knows_git_config, home, .. } = *head;
+    Head { follows_gitignore, knows_exemptions, knows_git_config, home, ..Head::default() }
 }
 
 /// The folders with files whose ids the state lacks. Releases up to 0.8.0 store none.

@@ -43,7 +43,7 @@ use ranch_http_client::api::{Attributes, Source};
 use crate::contents::{Checksum, HELD_BYTES};
 use crate::error::SyncError;
 use crate::ignore::Ignore;
-use crate::local::{Failure, FileWrite, KnownFolders, Local, Pieces, RuleSource, Scan, Stat};
+use crate::local::{Failure, FileWrite, Home, KnownFolders, Local, Pieces, RuleSource, Scan, Stat};
 use crate::names::{IGNORE_FILE, LOCK_FILE, Naming, STATE_FILE, STATE_FOLDER};
 use crate::report::Problem;
 use crate::selection::Selection;
@@ -436,6 +436,13 @@ impl Local for Disk {
 
     async fn wait_for_editors(&mut self) {
         tokio::time::sleep(EDITOR_PAUSE).await;
+    }
+
+    fn identify(&self) -> Home {
+        let folders = [self.path.clone(), self.path.join(STATE_FOLDER)].map(fs::metadata);
+        let [Ok(top), Ok(home)] = folders else { return Home::default() };
+        // FAT and its like have no modes, and get new inodes with each mount.
+        stamp::home([&top, &home], self.has_executable_bit)
     }
 
     fn read_state(&mut self) -> Result<Vec<u8>, SyncError> {

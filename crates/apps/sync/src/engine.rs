@@ -22,6 +22,7 @@ mod folders;
 mod guard;
 mod hints;
 mod intents;
+mod lineage;
 mod locks;
 mod lookups;
 mod losses;
@@ -43,7 +44,7 @@ use crate::error::{Asked, SyncError};
 use crate::holds::Until;
 use crate::local::{Failure, Local};
 use crate::names;
-use crate::plan::{self, Action};
+use crate::plan::{self, Action, Traces};
 use crate::remote::{Changes, Remote};
 use crate::report::{Event, Explanation, Outcome, Problem, Progress};
 use crate::selection::Selection;
@@ -300,17 +301,23 @@ impl<L: Local, R: Remote> Engine<L, R> {
         folder.holds.release(|_, until, _| until == Until::Round);
         let mut steps = planning::confirmed_steps(folder, tenant.identity(), options).await?;
         if locks::spare(folder, &mut tenant.remote, reporter, &steps).await? {
-            steps = planning::steps(folder, tenant.identity(), options, &BTreeMap::new());
+            steps = planning::steps(folder, tenant.identity(), options, &Traces::default());
         }
         if exclusions::hold(folder, &mut tenant.remote, &steps).await? {
-            steps = planning::steps(folder, tenant.identity(), options, &BTreeMap::new());
+            steps = planning::steps(folder, tenant.identity(), options, &Traces::default());
         }
-        let origins = origins::find(folder, tenant, &steps).await?;
-        if tenant.hints.confirm_known(folder, &steps) || !origins.is_empty() {
-            steps = planning::steps(folder, tenant.identity(), options, &origins);
+        if tenant.hints.confirm_files(folder, &steps) {
+            steps = planning::steps(folder, tenant.identity(), options, &Traces::default());
+        }
+        let traces = origins::trace(folder, tenant, &steps).await?;
+        if tenant.hints.confirm_bases(folder, &steps, &traces)
+            || !traces.origins.is_empty()
+            || !traces.replaced.is_empty()
+        {
+            steps = planning::steps(folder, tenant.identity(), options, &traces);
         }
         if planning::hold_in_use(folder, &steps, options.deletions == Deletions::Undo) {
-            steps = planning::steps(folder, tenant.identity(), options, &origins);
+            steps = planning::steps(folder, tenant.identity(), options, &traces);
         }
         let undecided = guard.review(folder, tenant, transfers, options, &mut steps).await?;
         if holds_questions && !undecided.is_empty() {
@@ -319,14 +326,14 @@ impl<L: Local, R: Remote> Engine<L, R> {
             let undone =
                 steps.extract_if(.., |it| matches!(it.0, Action::Forget | Action::Overrule(_)));
             let mut undone: BTreeMap<_, _> = undone.map(|(action, path)| (path, action)).collect();
-            steps = planning::steps(folder, tenant.identity(), options, &origins);
+            steps = planning::steps(folder, tenant.identity(), options, &traces);
             for (action, path) in &mut steps {
                 if let Some(undo) = undone.remove(path) {
                     *action = undo;
                 }
             }
         }
-        folders::plan_conflicts(folder, &mut tenant.remote, &mut steps).await?;
+        folders::join_conflicts(&folder.state, &mut steps);
         folders::plan_local(folder, &mut tenant.remote, &mut steps).await?;
         folders::plan_remote(folder, tenant, &mut steps).await?;
         if folder.local().naming().ignores_case && !options.dry_run {
@@ -349,7 +356,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
         let (folder, reporter) = (&mut self.folder, &mut self.reporter);
         let tenant = &mut self.tenant;
         match action {
-            Action::ReportConflict { copy } => {
+            Action::ReportConflict { copy, .. } => {
                 for path in paths {
                     reporter.event(Event::Conflict { path, copy });
                 }
@@ -357,7 +364,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Action::Forget => paths.iter().for_each(|path| folder.state.trees.forget(path)),
             Action::Suspend(is_suspended) => folder.state.trees.suspend(&paths, *is_suspended),
             Action::Overrule(side) => folder.state.trees.overrule(*side, &paths),
-            Action::Rebase { from } => folder.state.trees.move_synced(from, path, 0),
+            Action::Rebase { from } => folder.state.trees.move_synced(from, path),
             Action::RemoveLocal => FileActions::new(folder, reporter).remove(&paths)?,
             Action::Evict => FileActions::new(folder, reporter).evict(&paths)?,
             Action::SetAside => FileActions::new(folder, reporter).set_aside(&paths)?,
@@ -409,6 +416,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             }
         }
         let questions = self.guard.take_questions();
+        protection.privacy.memory.vanished.clear();
         let despite_git = std::mem::take(&mut protection.despite_git);
         Outcome { files, problems, despite_git, withheld, questions, repeats_last_run, is_settled }
     }

@@ -54,11 +54,9 @@ impl From<changes::Change<'_>> for Polled {
             revision: change.revision,
             path: change.coordinate,
             scroll: (change.op != ChangeOp::Delete).then_some(scroll),
-            is_expiry: change.cause == Some(ChangeCause::Expiry),
-            is_move: change.cause == Some(ChangeCause::Move),
+            cause: change.cause,
             folder_move: change.folder_move.map(|it| Box::new(FolderMove::new(&it.from, &it.to))),
-            reverted_by: (change.cause == Some(ChangeCause::Restore))
-                .then(|| change.key_id.unwrap_or_default().into_owned()),
+            key_id: change.key_id.unwrap_or_default().into_owned(),
             modified: change.modified,
             checksum: change.hash.as_deref().and_then(Checksum::parse),
             is_executable: change.executable,
@@ -375,6 +373,7 @@ impl Remote for HttpRemote {
                 (_, Some(address)) => self.path_of(&address),
                 (_, None) => Some(path.to_owned()),
             },
+            cause: found.cause,
             moved_from: (found.origin)
                 .filter(|it| found.cause == Some(ChangeCause::Move) && it.p == self.location.phext)
                 .and_then(|it| Some((self.path_of(&it.c)?, it.revision))),

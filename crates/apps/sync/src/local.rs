@@ -35,6 +35,26 @@ pub struct Stat {
     pub is_owner_only: bool,
 }
 
+/// Tells a folder from its copies. It survives a rename, and depends on no host, device or mount
+/// point. Each hash is 0 if the file system cannot provide it.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Home {
+    /// A hash of the inodes of the folder and of its state folder.
+    #[prost(fixed64, tag = "1")]
+    pub inodes: u64,
+    /// A hash of their creation times.
+    #[prost(fixed64, tag = "2")]
+    pub births: u64,
+}
+
+impl Home {
+    /// Whether these are certainly two folders.
+    pub(crate) fn differs_from(self, other: Self) -> bool {
+        let differ = |one, other| one != 0 && other != 0 && one != other;
+        differ(self.inodes, other.inodes) || differ(self.births, other.births)
+    }
+}
+
 /// The bytes of a file. They end with an error if the file changes meanwhile.
 pub type Pieces = Box<dyn Iterator<Item = Result<Bytes, Failure>>>;
 
@@ -167,9 +187,8 @@ pub trait Local {
         known: &KnownFolders,
     ) -> Result<Scan, SyncError>;
 
-    /// A left-out folder with at most this number of files to pack stays unpacked, unless it is a
-    /// build folder without notes and private files. It costs little to know their contents, and
-    /// then deleting one holds back no new file but its copy.
+    /// A left-out folder with at most this number of files to pack stays unpacked. It costs little
+    /// to know their present contents.
     fn small_folder_files(&self) -> usize {
         256
     }
@@ -214,6 +233,10 @@ pub trait Local {
 
     /// Waits as long as an editor needs to replace a file.
     async fn wait_for_editors(&mut self);
+
+    fn identify(&self) -> Home {
+        Home::default()
+    }
 
     /// The stored state; empty if the folder has never been synced.
     fn read_state(&mut self) -> Result<Vec<u8>, SyncError>;

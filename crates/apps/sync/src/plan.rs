@@ -20,8 +20,8 @@ use crate::names::{self, Naming};
 use crate::protection::Protection;
 use crate::remote::FolderMove;
 use crate::report::{Problem, Side};
-use crate::trees::{Digest, Row, Trees};
-pub(crate) use moves::{is_single_move, renamed_without_scroll};
+use crate::trees::{Digest, Place, Row, Trees};
+pub(crate) use moves::is_single_move;
 pub(crate) use places::postpone_case_changes;
 pub use step::Step;
 
@@ -34,12 +34,22 @@ pub(crate) struct Input<'a> {
     pub trees: &'a Trees,
     pub protection: &'a Protection,
     pub holds: &'a Holds,
-    /// New scrolls that are known to be moved ones, by their new paths.
-    pub origins: &'a BTreeMap<String, Origin>,
+    pub traces: &'a Traces,
     pub naming: Naming,
     /// Whether the ranch may accept the move of a scroll to this path.
     pub may_move: &'a dyn Fn(&str) -> bool,
     pub folder_id: FolderId<'a>,
+}
+
+/// What has become of the synced scrolls that have left their paths.
+#[derive(Default)]
+pub(crate) struct Traces {
+    /// The moved scrolls, by their new paths.
+    pub origins: BTreeMap<String, Origin>,
+    /// The new paths of those that may also be later scrolls from the same old path.
+    pub doubtful: BTreeSet<String>,
+    /// The paths of changed files whose present scrolls are other notes.
+    pub replaced: BTreeSet<String>,
 }
 
 /// Where a moved scroll comes from.
@@ -48,15 +58,24 @@ pub struct Origin {
     pub path: String,
     /// A revision of the moved scroll with the contents of the synced version; 0 if unknown.
     pub revision: u64,
+    /// The place by which its history has shown it to be the synced scroll.
+    pub place: Option<Place>,
+}
+
+impl Origin {
+    pub fn new(path: &str) -> Self {
+        Self { path: path.to_owned(), revision: 0, place: None }
+    }
 }
 
 /// What to do with a path. Actions are carried out in this order, so that deletions make room for
 /// what is written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Action {
-    /// Report that the other side has given the name of this step to what is `copy` here.
+    /// Report that the note `from` has the path of this step in the ranch, and `copy` here.
     ReportConflict {
         copy: String,
+        from: String,
     },
     /// Drop the synced version.
     Forget,
@@ -64,12 +83,13 @@ pub enum Action {
     Suspend(bool),
     /// Give up the change of one side, so that the next plan brings back the other version.
     Overrule(Side),
-    /// Both sides have moved the file here, so only the synced version must follow.
+    /// The scroll has moved here, and the file has too or is deleted. So only the synced version
+    /// must follow.
     Rebase {
-        from: String,
+        from: Origin,
     },
     RemoveLocal,
-    /// Remove an unchanged file but not its scroll, because a folder needs its name.
+    /// Remove an unchanged file but not its scroll, because a folder or a note needs its name.
     Evict,
     /// Rename the file to a conflict copy.
     SetAside,
@@ -109,10 +129,8 @@ impl Action {
     /// The other path of a move.
     pub fn source(&self) -> Option<&str> {
         match self {
-            Self::Rebase { from }
-            | Self::MoveRemote { from, .. }
-            | Self::Follow { from }
-            | Self::MoveLocal { from: Origin { path: from, .. } } => Some(from),
+            Self::MoveRemote { from, .. } | Self::Follow { from } => Some(from),
+            Self::Rebase { from } | Self::MoveLocal { from } => Some(&from.path),
             _ => None,
         }
     }
@@ -123,6 +141,8 @@ pub struct Plan<'a> {
     pub actions: BTreeMap<&'a str, Action>,
     /// Scrolls that cannot become files.
     pub blocked: BTreeMap<&'a str, Problem>,
+    /// The [reports](Action::ReportConflict), whose paths also have other actions.
+    pub conflicts: BTreeMap<&'a str, Action>,
 }
 
 impl Plan<'_> {
@@ -158,14 +178,17 @@ pub(crate) fn plan(input: Input<'_>) -> Plan<'_> {
             }
         } else if let Err(problem) = input.naming.check(path) {
             plan.blocked.insert(path, problem);
+        } else if input.traces.replaced.contains(path) {
+            plan.actions.insert(path, Action::Forget);
         } else {
             plan.actions.insert(path, action_for(row));
         }
     }
-    moves::find_local_renames(input, &mut plan);
+    let renamed = moves::find_local_renames(input, &mut plan);
     protected::withhold(input, &mut plan);
     places::make_room(input, &mut plan);
-    moves::follow_remote_moves(input, &mut plan);
+    moves::follow_remote_moves(input, &renamed, &mut plan);
+    moves::follow_remote_deletions(input, &renamed, &mut plan);
     plan
 }
 
@@ -189,12 +212,14 @@ enum Version {
 fn action_for(row: &Row) -> Action {
     let last = row.synced.unwrap_or_default();
     let synced = row.synced.map(|it| Version::Known(it.digest));
-    let local = row.local.map(|it| Version::Known(it.digest));
+    let local = row.own_file().map(|it| Version::Known(it.digest));
     let remote = if row.has_remote_change() { row.remote.map(|_| Version::Unread) } else { synced };
     match Step::of(synced, local, remote) {
+        _ if last.is_copied => Action::Forget,
         _ if local.is_none() && (last.is_suspended || last.is_hidden) => Action::Forget,
         _ if last.is_suspended => Action::Suspend(false),
         Step::Nothing => Action::Forget,
+        Step::Download if row.displaced_id().is_some() => Action::Forget,
         Step::Download | Step::Merge => Action::Download,
         Step::DeleteRemote => Action::DeleteRemote,
         Step::RemoveLocal => Action::RemoveLocal,

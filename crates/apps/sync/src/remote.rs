@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
+pub use ranch_api::changes::ChangeCause;
 use ranch_http_client::ClientError;
 pub use ranch_http_client::api::{Attributes, Metadata, Source};
 
@@ -78,13 +79,11 @@ pub struct Change {
     pub path: String,
     /// `None` for a deletion.
     pub scroll: Option<RemoteFile>,
-    /// Whether the scroll was deleted because it has expired.
-    pub is_expiry: bool,
-    pub is_move: bool,
+    pub cause: Option<ChangeCause>,
     /// Present if the scroll was moved with its folder, and both paths are in the synced folder.
     pub folder_move: Option<Box<FolderMove>>,
-    /// If the change is part of a revert: the id of the key that has made it.
-    pub reverted_by: Option<String>,
+    /// Who has made the change. An agent that uses a login has another id than the login's key.
+    pub key_id: String,
     pub modified: String,
     /// `None` if the ranch does not know it.
     pub checksum: Option<Checksum>,
@@ -98,11 +97,14 @@ pub struct FolderMove {
     pub from: String,
     #[prost(string, tag = "2")]
     pub to: String,
+    /// Whether the ranch has recorded it as a move by the folder's own key.
+    #[prost(bool, tag = "3")]
+    pub is_own: bool,
 }
 
 impl FolderMove {
     pub fn new(from: &str, to: &str) -> Self {
-        Self { from: from.to_owned(), to: to.to_owned() }
+        Self { from: from.to_owned(), to: to.to_owned(), is_own: false }
     }
 
     /// The new path of something in the folder.
@@ -160,6 +162,7 @@ pub struct Version {
     pub modified: String,
     /// The path that the scroll had then; `None` if it was outside the folder.
     pub path: Option<String>,
+    pub cause: Option<ChangeCause>,
     /// The path and the revision from which a move has made this version.
     pub moved_from: Option<(String, u64)>,
 }
@@ -211,7 +214,7 @@ pub trait Remote {
     async fn abandon(&mut self, path: &str, checksum: Checksum);
 
     /// Moves a scroll, or a folder if both paths end with `/`, unless a target exists. The new
-    /// files of other computers follow a folder.
+    /// files of other computers with the same key follow a folder.
     async fn rename(&mut self, from: &str, to: &str) -> Result<Result<(), Failure>, ClientError>;
 
     /// Moves single scrolls, all or none. Returns false if it moves none, for whatever reason.

@@ -3,6 +3,9 @@
 //! The file is a journal of commits: `length u32, XXH3 u64, Commit`. The first commit has all rows,
 //! and each later one has the rows that changed. So a commit costs what has changed, and a crash
 //! loses at most the last one.
+//!
+//! A state describes one folder on one disk. In a copy, any file may be missing or outdated without
+//! anybody having changed it. So a synced version counts there only once a scan has found it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::compat;
 use crate::earlier::{EarlierVersions, fingerprint};
 use crate::error::SyncError;
-use crate::local::Local;
+use crate::local::{Home, Local};
 use crate::names;
 use crate::privacy::memory::{self, Memory};
 use crate::remote::{FolderMove, Identity};
@@ -97,6 +100,9 @@ pub(crate) struct Head {
     /// The folder moves among the changes that no plan has dealt with yet, by revision.
     #[prost(btree_map = "uint64, message", tag = "20")]
     pub folder_moves: BTreeMap<u64, FolderMove>,
+    /// The folder in which the commit was made. Releases up to 0.9.0 drop it.
+    #[prost(message, required, tag = "21")]
+    pub home: Home,
 }
 
 /// A large file of which the ranch may have parts.
@@ -203,6 +209,9 @@ pub struct State {
     pub(crate) folder_ids: FolderIds,
     /// Whether this process has asked for the ids that an earlier release has not stored.
     has_completed_ids: bool,
+    /// The folders in which the journal was written. A tool may replace it under a running sync,
+    /// which then appends to another folder's commits.
+    homes: Vec<Home>,
     stored_head: Head,
     /// Number of earlier versions in the journal.
     stored_earlier: usize,
@@ -219,7 +228,26 @@ impl State {
         let mut state = Self::default();
         state.replay_journal(&journal.into())?;
         state.stored_head = state.head.clone();
+        state.head.home = local.identify();
+        if state.homes.iter().any(|home| home.differs_from(state.head.home)) {
+            state.adopt_copy();
+        }
         Ok(state)
+    }
+
+    /// Drops what holds only in the original folder.
+    fn adopt_copy(&mut self) {
+        self.trees.update_all(|_, row| {
+            row.local = row.local.map(|it| LocalFile { stamp: 0, is_executable: None, ..it });
+            if let Some(synced) = &mut row.synced {
+                (synced.is_copied, synced.is_suspended) = (true, true);
+                (synced.were_executable, synced.displaced_id) = (None, 0);
+            }
+        });
+        self.memory.adopt_copy();
+        self.head.intents.clear();
+        self.head.uploads.clear();
+        self.stored_entries = None;
     }
 
     /// Replaces a missing or damaged state. The new one knows the folder's files and what was left
@@ -230,7 +258,8 @@ impl State {
         let _ = spare.replay_journal(&local.read_spare_state().into());
         let Self { mut trees, memory, .. } = spare;
         trees.update_all(|_, row| (row.remote, row.synced) = (None, None));
-        Self { trees, memory, ..Self::default() }
+        let head = Head { home: local.identify(), ..Head::default() };
+        Self { head, trees, memory, ..Self::default() }
     }
 
     fn replay_journal(&mut self, journal: &Bytes) -> Result<(), SyncError> {
@@ -272,6 +301,9 @@ impl State {
             self.earlier.add(fingerprint);
         }
         self.stored_earlier = self.earlier.as_slice().len();
+        if !self.homes.contains(&head.home) {
+            self.homes.push(head.home);
+        }
         (self.head, self.stored_entries) = (head, Some(count));
         Ok(())
     }
@@ -319,9 +351,10 @@ impl State {
     }
 
     /// Updates the ids of the folders whose files have changed, and returns the new ones.
-    fn read_folder_ids(&mut self, local: &impl Local) -> FolderIds {
+    fn read_folder_ids(&mut self, local: &impl Local, memory: &Memory) -> FolderIds {
         let Self { trees, folder_ids, has_completed_ids, .. } = self;
         let changed = trees.unsaved.iter().filter(|path| trees.get(path).local.is_some());
+        let changed = changed.chain(memory.paths(!*has_completed_ids));
         let mut folders: BTreeSet<_> = changed.flat_map(|path| names::folders_of(path)).collect();
         if !std::mem::replace(has_completed_ids, true) {
             folders.extend(compat::folders_without_ids(trees, folder_ids));
@@ -336,7 +369,7 @@ impl State {
         local: &mut impl Local,
         memory: &mut Memory,
     ) -> Result<(), SyncError> {
-        let ids = self.read_folder_ids(&*local);
+        let ids = self.read_folder_ids(&*local, memory);
         let Trees { unsaved, .. } = &self.trees;
         if unsaved.is_empty()
             && ids.is_empty()
@@ -361,7 +394,8 @@ impl State {
             )
         } else {
             self.earlier.trim(rows);
-            self.folder_ids.retain(|folder, _| self.trees.below(folder).next().is_some());
+            self.folder_ids
+                .retain(|it, _| self.trees.below(it).next().is_some() || memory.has_below(it));
             let ids = self.folder_ids.clone();
             let all = self.trees.iter().map(|(path, row)| (path, *row));
             encode(&self.head, self.earlier.as_slice(), memory.changes(true), ids, all)

@@ -3,12 +3,17 @@
 //! One row holds all three versions of a path. Paths are relative to the folder, with `/` and in
 //! Unicode's form NFC. The rows are stored as they are, so a field must never change its number.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ffi::OsStr;
 use std::fmt;
 use std::ops::Bound;
+use std::path::Path;
 
 use prost::Message;
+use xxhash_rust::xxh3::xxh3_64;
 
+use crate::names;
+use crate::plan::Origin;
 use crate::report::Side;
 
 /// The first 128 bits of the BLAKE3 hash of a file.
@@ -78,6 +83,22 @@ pub struct RemoteFile {
     pub size: u64,
 }
 
+/// Names a scroll by where it was at some revision, whatever has happened to it since.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Place {
+    /// A hash of the path.
+    #[prost(fixed64, tag = "1")]
+    path: u64,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+}
+
+impl Place {
+    pub fn new(path: &str, revision: u64) -> Self {
+        Self { path: xxh3_64(path.as_bytes()), revision }
+    }
+}
+
 /// The latest version from which both the file and the scroll descend.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent, and each is stored")]
@@ -114,6 +135,27 @@ pub struct Synced {
     /// Whether the loss of this version waits for a person's decision.
     #[prost(bool, tag = "11")]
     pub is_undecided: bool,
+    /// Identifies the scroll while `revision` is 0.
+    #[prost(message, optional, tag = "12")]
+    pub before_move: Option<Place>,
+    /// The id of this version's file, if another note's file has taken its path; otherwise 0.
+    #[prost(fixed64, tag = "13")]
+    pub displaced_id: u64,
+    /// Whether this version was synced in another copy of the folder, and no scan has found it in
+    /// this one. A different file may then be older than this version.
+    #[prost(bool, tag = "14")]
+    pub is_copied: bool,
+}
+
+impl Synced {
+    /// The [`Self::displaced_id`] if only equal contents suggest a move, so that it may also be a
+    /// copy and an edit. Neither file then continues the scroll, and others' edits are conflicts.
+    pub const UNCLEAR_ID: u64 = u64::MAX;
+
+    /// Identifies the scroll of the version at this path, if the state can.
+    pub fn place(&self, path: &str) -> Option<Place> {
+        (self.revision > 0).then(|| Place::new(path, self.revision)).or(self.before_move)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
@@ -158,9 +200,30 @@ impl Row {
         self.has_local_change() || self.has_remote_change()
     }
 
-    /// Whether the file was created, changed or deleted since it was synced.
+    /// Whether the file was created, changed, displaced or deleted since it was synced.
     pub fn has_local_change(&self) -> bool {
         self.local.map(|file| file.digest) != self.synced.map(|synced| synced.digest)
+            || self.displaced_id().is_some()
+    }
+
+    /// See [`Synced::displaced_id`].
+    pub fn displaced_id(&self) -> Option<u64> {
+        self.synced.map(|synced| synced.displaced_id).filter(|id| *id != 0)
+    }
+
+    /// See [`Synced::UNCLEAR_ID`].
+    pub fn is_unclear(&self) -> bool {
+        self.displaced_id() == Some(Synced::UNCLEAR_ID)
+    }
+
+    /// The file, unless it has displaced the synced one.
+    pub fn own_file(&self) -> Option<LocalFile> {
+        self.local.filter(|_| self.displaced_id().is_none())
+    }
+
+    /// Whether the synced file was deleted or renamed.
+    pub fn has_lost_file(&self) -> bool {
+        self.own_file().is_none() && self.synced.is_some_and(|it| !it.is_suspended)
     }
 
     /// Whether the scroll was created, written or deleted since it was synced.
@@ -280,14 +343,70 @@ impl Trees {
         }
     }
 
-    pub(crate) fn move_synced(&mut self, from: &str, to: &str, revision: u64) {
+    pub(crate) fn move_synced(&mut self, origin: &Origin, to: &str) {
+        let Origin { path: ref from, revision, place } = *origin;
         let Row { synced, is_exempt, has_arrived_private, .. } = self.get(from);
-        let synced = synced.map(|it| Synced { revision, ..it });
+        let synced = synced.map(|it| Synced {
+            revision,
+            before_move: place.or(it.place(from)),
+            displaced_id: 0,
+            ..it
+        });
         self.update(to, |row| {
             (row.synced, row.is_exempt) = (synced, is_exempt);
             row.has_arrived_private = has_arrived_private;
         });
         self.forget(from);
+    }
+
+    /// Finds the synced files that have given their paths to other notes. `replaced` has the paths
+    /// whose files may be other ones since the last scan, with the old ids.
+    ///
+    /// An editor also replaces a file, and may keep the old one. But its temporary file or its
+    /// backup has another type.
+    pub(crate) fn mark_displaced(&mut self, replaced: &BTreeMap<String, u64>) {
+        fn type_of(path: &str) -> Option<&OsStr> {
+            if names::is_document(path) { Some("md".as_ref()) } else { Path::new(path).extension() }
+        }
+        if replaced.is_empty() {
+            return;
+        }
+        let (mut arrived, mut left) = (HashSet::new(), HashSet::new());
+        let (mut arrived_notes, mut left_notes) = (HashSet::new(), HashSet::new());
+        for (path, row) in self.iter() {
+            let old_id = replaced.get(path);
+            let is_changed_note = || names::is_document(path) && row.has_local_change();
+            if let Some(file) = row.local.filter(|_| old_id.is_some() || row.synced.is_none()) {
+                arrived.insert((row.file_id, type_of(path)));
+                if is_changed_note() && file.size > 0 && names::copied_from(path).next().is_none() {
+                    arrived_notes.insert(file.digest);
+                }
+            }
+            if let Some(synced) = row.synced.filter(|_| old_id.is_some() || row.local.is_none()) {
+                left.insert((*old_id.unwrap_or(&row.file_id), type_of(path)));
+                left_notes.extend((is_changed_note() && synced.size > 0).then_some(synced.digest));
+            }
+        }
+        let displaced_id = |(path, &old_id): (&String, &u64)| {
+            let (row, kind) = (self.get(path), type_of(path));
+            let is_moved = ![old_id, row.file_id].contains(&0)
+                && (arrived.contains(&(old_id, kind)) || left.contains(&(row.file_id, kind)));
+            let (old, new) = (row.synced?.digest, row.local?.digest);
+            let may_be_moved = names::is_document(path)
+                && (arrived_notes.contains(&old) || left_notes.contains(&new));
+            match row.displaced_id() {
+                Some(id) if id == row.file_id || (id == Synced::UNCLEAR_ID && old == new) => None,
+                Some(id) => Some(id),
+                None if is_moved => Some(old_id),
+                None => (may_be_moved && old != new).then_some(Synced::UNCLEAR_ID),
+            }
+        };
+        let ids: Vec<_> = replaced.iter().map(|it| displaced_id(it).unwrap_or(0)).collect();
+        for (path, displaced_id) in replaced.keys().zip(ids) {
+            self.update(path, |row| {
+                row.synced = row.synced.map(|it| Synced { displaced_id, ..it });
+            });
+        }
     }
 
     /// Makes the next plan replace one side's version with the other side's. The new synced

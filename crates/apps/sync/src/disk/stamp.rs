@@ -12,7 +12,7 @@ use ranch_http_client::api::Attributes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Disk;
-use crate::local::{Stat, is_owner_only};
+use crate::local::{Home, Stat, is_owner_only};
 
 /// The longest step of any file system's clock.
 const STEP_MAX: Duration = Duration::from_secs(2);
@@ -48,6 +48,18 @@ pub(crate) fn stat(file: &Metadata, has_executable_bit: bool) -> Stat {
         modified_ms: mtime_ms.unwrap_or(0),
         is_executable: executable.filter(|_| has_executable_bit),
         is_owner_only: is_owner_only(file),
+    }
+}
+
+pub(super) fn home(folders: [&Metadata; 2], has_stable_inodes: bool) -> Home {
+    let hash = |numbers: [u64; 2]| {
+        let hash = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
+        if numbers == [0; 2] { 0 } else { hash }
+    };
+    let born = |folder: &Metadata| folder.created().ok()?.duration_since(UNIX_EPOCH).ok();
+    Home {
+        inodes: if has_stable_inodes { hash(folders.map(|it| identity(it).1)) } else { 0 },
+        births: hash(folders.map(|it| born(it).unwrap_or_default().as_nanos() as u64)),
     }
 }
 

@@ -167,7 +167,7 @@ impl Disk {
         };
         let swapped =
             swap(&swap_dir, new.map(|(prepared, _)| prepared), (&dir, &name), is_expected);
-        let settled = self.settle();
+        let settled = self.settle_after(swapped.is_ok());
         swapped?;
         // A replacement is complete even if the old version is still on its way to the trash.
         if new.is_some() { Ok(()) } else { Ok(settled?) }
@@ -183,6 +183,12 @@ impl Disk {
 
     /// Moves the displaced file, if there is one, to the trash or back into the folder.
     pub(super) fn settle(&mut self) -> io::Result<()> {
+        self.settle_after(false)
+    }
+
+    /// With `is_swapped`, the replacement is known to have arrived. Its user may have moved it
+    /// since, and the old version must not return to the free path.
+    fn settle_after(&mut self, is_swapped: bool) -> io::Result<()> {
         let swap_dir = self.swap_dir()?;
         if !swap_dir.has(DISPLACED) {
             return Ok(());
@@ -196,7 +202,8 @@ impl Disk {
             return self.move_to_trash(&swap_dir, DISPLACED, DISPLACED, false);
         };
         let digest = digest_of(&swap_dir, DISPLACED).ok();
-        let is_replaced = new.is_some() && self.locate(&path).is_ok_and(|(dir, it)| dir.has(&it));
+        let is_replaced = new.is_some()
+            && (is_swapped || self.locate(&path).is_ok_and(|(dir, it)| dir.has(&it)));
         if digest.is_some() && digest == new {
             return swap_dir.remove_file(DISPLACED);
         }

@@ -102,7 +102,7 @@ pub fn held_back(
     path: &str,
 ) -> Option<Problem> {
     let covers = |held: &str| path == held || is_inside(path, held);
-    let FolderMove { from, to } = folder.holds.folders.iter().find(|held| match action {
+    let FolderMove { from, to, .. } = folder.holds.folders.iter().find(|held| match action {
         Action::Upload | Action::MoveRemote { .. } => {
             covers(&held.to) && folder.row(path).synced.is_none()
         }

@@ -2,8 +2,11 @@
 //!
 //! A file moves only if somebody has moved it or its folder. A folder's id shows a rename on this
 //! computer, and the changes record one in the ranch. Without these, files move one by one, and new
-//! ones stay where they are. The changes do not show that a folder was deleted, so the computer
-//! announces that first, in a scroll that it deletes immediately.
+//! ones stay where they are. They also stay if another key has moved their folder: their uploads
+//! would be the owner's writes, which no undo of that key takes back.
+//!
+//! The changes do not show that a folder was deleted, so the computer announces that first, in a
+//! scroll that it deletes immediately.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,15 +15,16 @@ use prost::Message;
 use super::locks::find_locks;
 use super::synced_folder::SyncedFolder;
 use super::tenant::Tenant;
-use super::{Steps, exclusions, lookups, origins};
+use super::{Steps, exclusions, lookups};
 use crate::error::SyncError;
 use crate::local::Local;
 use crate::names;
 use crate::names::Spellings;
 use crate::plan::folders::{self, Renames};
-use crate::plan::{Action, is_single_move, renamed_without_scroll};
+use crate::plan::{Action, is_single_move};
 use crate::remote::{FolderMove, Remote};
 use crate::report::Side;
+use crate::state::State;
 use crate::trees::Trees;
 
 /// No version of Ranch downloads a scroll with this reserved path.
@@ -80,34 +84,28 @@ pub fn local_renames(folder: &SyncedFolder<impl Local>, steps: &Steps) -> Rename
     targets.into_iter().filter_map(find).collect()
 }
 
-/// Adds a report for each folder or file that both sides have renamed differently. As in any
-/// conflict, both versions are kept.
-pub async fn plan_conflicts(
-    folder: &SyncedFolder<impl Local>,
-    remote: &mut impl Remote,
-    steps: &mut Steps,
-) -> Result<(), SyncError> {
-    let trees = &folder.state.trees;
-    let mut ours = renamed_without_scroll(trees, steps, &|path| folder_id(folder, path));
-    let emptied = folders::emptied(trees, Side::Remote, ours.keys().copied());
-    let theirs = folders::recorded(trees, &folder.state.head.folder_moves, &emptied);
-    let mut conflicts = BTreeSet::new();
-    ours.retain(|from, to| {
-        let found = names::folders_of(from).find_map(|folder| {
-            let (rename, own) = (theirs.get(folder)?, to.strip_suffix(&from[folder.len()..])?);
-            trees.get(&rename.target(from)?).remote?;
-            Some((format!("{}/", rename.to), format!("{own}/")))
-        });
-        found.map(|conflict| conflicts.insert(conflict)).is_none()
+/// Replaces the reports about the files of a folder that both sides have renamed differently with
+/// one about the folder.
+pub fn join_conflicts(State { trees, head, .. }: &State, steps: &mut Steps) {
+    let is_report = |step: &mut (Action, String)| matches!(step.0, Action::ReportConflict { .. });
+    let reports = steps.extract_if(.., is_report).filter_map(|(action, path)| match action {
+        Action::ReportConflict { copy, from } => Some((from, path, copy)),
+        _ => None,
     });
-    for (path, origin) in
-        origins::find_moved_scrolls(&folder.state.trees, remote, steps, &ours).await?
-    {
-        conflicts.extend(ours.get(origin.path.as_str()).map(|own| (path, (*own).to_owned())));
-    }
-    let reports = conflicts.into_iter();
-    steps.extend(reports.map(|(path, copy)| (Action::ReportConflict { copy }, path)));
-    Ok(())
+    let reports: Vec<_> = reports.collect();
+    let emptied = folders::emptied(trees, Side::Remote, reports.iter().map(|it| it.0.as_str()));
+    let theirs = folders::recorded(trees, &head.folder_moves, &emptied);
+    let join = |(from, path, copy): &(String, String, String)| {
+        let of_folder = names::folders_of(from).filter(|_| from != copy).find_map(|folder| {
+            let rename = theirs.get(folder).filter(|it| it.target(from).as_ref() == Some(path))?;
+            let own = copy.strip_suffix(&from[folder.len()..])?;
+            Some((folder.to_owned(), format!("{}/", rename.to), format!("{own}/")))
+        });
+        let (from, path, copy) =
+            of_folder.unwrap_or_else(|| (from.clone(), path.clone(), copy.clone()));
+        (Action::ReportConflict { copy, from }, path)
+    };
+    steps.extend(reports.iter().map(join).collect::<BTreeSet<_>>());
 }
 
 /// Moves the scrolls that others have added to a renamed folder, instead of downloading them.
@@ -150,7 +148,14 @@ pub async fn plan_remote(
     // Rules only hold files back, so they also cover a rename that the ranch has not recorded.
     let is_new = |it: &FolderMove| trees.below(&it.to).all(|(_, row)| row.synced.is_none());
     let possible = folders::main_targets(&emptied, &moves).into_iter().map(|(it, _)| it);
-    for moved in possible.filter(is_new).chain(renames.values().cloned()).collect::<Vec<_>>() {
+    // They also follow a folder that stays here, because of a conflict or of new scrolls in it.
+    let paths =
+        steps.iter().flat_map(|(action, path)| action.source().into_iter().chain([&**path]));
+    let changed = paths.filter(|it| trees.get(it).synced.is_some()).flat_map(names::folders_of);
+    let recorded =
+        folders::recorded_after(&folder.state.head.folder_moves, &changed.collect(), |_| 0);
+    let recorded = recorded.values().chain(renames.values()).cloned();
+    for moved in possible.filter(is_new).chain(recorded).collect::<Vec<_>>() {
         folder.extend_rules(&moved);
     }
     let trees = &folder.state.trees;
@@ -168,6 +173,7 @@ pub async fn plan_remote(
     let removed = read_removals(&folder.state.trees, &mut tenant.remote, &emptied).await?;
     let mut answers = BTreeMap::new();
     let mut followers = find_followers(folder, steps, &Action::Upload, &renames);
+    followers.retain(|(.., rename)| rename.is_own);
     let paths: Vec<_> = followers.iter().map(|(at, ..)| steps[*at].1.as_str()).collect();
     let open = folder.local().being_written(&paths);
     followers.retain(|(at, ..)| !open.contains(steps[*at].1.as_str()));

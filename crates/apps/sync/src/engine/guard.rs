@@ -206,7 +206,8 @@ fn is_large_share(count: usize, total: usize) -> bool {
 /// The positions of the steps that would delete on one side, unless the scroll has expired.
 fn deletions(trees: &Trees, side: Side, steps: &Steps) -> Vec<usize> {
     let deletes = |(action, path): &(Action, String)| match side {
-        Side::Remote => *action == Action::DeleteRemote,
+        // The file that has displaced another one is uploaded next.
+        Side::Remote => *action == Action::DeleteRemote && trees.get(path).local.is_none(),
         Side::Local => {
             *action == Action::RemoveLocal
                 && !trees.get(path).is_own_revert()

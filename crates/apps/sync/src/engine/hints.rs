@@ -8,13 +8,14 @@ use std::collections::HashMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Steps;
+use super::folders::paths_of;
 use super::locks::LOCK_BYTES_MAX;
 use super::synced_folder::SyncedFolder;
 use crate::contents::{Checksum, Contents};
 use crate::damage::is_readable;
 use crate::local::Local;
-use crate::plan::Action;
-use crate::remote::Change;
+use crate::plan::{Action, Traces};
+use crate::remote::{Change, ChangeCause};
 use crate::trees::{RemoteFile, Synced};
 
 #[derive(Clone, Copy)]
@@ -30,7 +31,8 @@ pub struct Hints(HashMap<u64, Hint>);
 impl Hints {
     pub fn add(&mut self, change: &Change) {
         // A new scroll may be a lock, which shows only when it is read.
-        let scroll = change.scroll.filter(|it| change.is_move || it.size > LOCK_BYTES_MAX);
+        let is_move = change.cause == Some(ChangeCause::Move);
+        let scroll = change.scroll.filter(|it| is_move || it.size > LOCK_BYTES_MAX);
         if let (Some(scroll), Some(checksum)) = (scroll, change.checksum) {
             let hint = Hint { checksum, is_executable: change.is_executable };
             self.0.insert(key(&change.path, scroll), hint);
@@ -45,12 +47,40 @@ impl Hints {
         self.0.get(&key(path, scroll)).copied()
     }
 
-    /// Records the scrolls among the downloads that bring nothing new. Returns whether there were
+    /// Records the scrolls among the downloads that equal their files. Returns whether there were
     /// any.
-    pub fn confirm_known(&mut self, folder: &mut SyncedFolder<impl Local>, steps: &Steps) -> bool {
+    pub fn confirm_files(&mut self, folder: &mut SyncedFolder<impl Local>, steps: &Steps) -> bool {
+        self.confirm(folder, paths_of(steps, &Action::Download), |folder, path, size| {
+            folder.row(path).local.filter(|file| file.size == size)?;
+            Some(folder.read_scanned(path).ok()?.1)
+        })
+    }
+
+    /// As [`Self::confirm_files`], for the scrolls that equal the merge bases of edited files.
+    pub fn confirm_bases(
+        &mut self,
+        folder: &mut SyncedFolder<impl Local>,
+        steps: &Steps,
+        traces: &Traces,
+    ) -> bool {
+        let paths = paths_of(steps, &Action::Download).filter(|it| !traces.replaced.contains(*it));
+        self.confirm(folder, paths, |folder, path, size| {
+            let row = folder.row(path);
+            let last = row.synced.filter(|it| row.has_local_change() && it.size == size)?;
+            Some(bytes::Bytes::from(folder.base(last.digest)?).into())
+        })
+    }
+
+    /// `read` gives the contents that the scroll at a path may equal, if they have its size.
+    fn confirm<'a, L: Local>(
+        &mut self,
+        folder: &mut SyncedFolder<L>,
+        paths: impl Iterator<Item = &'a str>,
+        read: impl Fn(&mut SyncedFolder<L>, &str, u64) -> Option<Contents>,
+    ) -> bool {
         let mut has_confirmed = false;
-        for (_, path) in steps.iter().filter(|(action, _)| *action == Action::Download) {
-            if let Some(synced) = self.known_version(folder, path) {
+        for path in paths {
+            if let Some(synced) = self.known_version(folder, path, &read) {
                 folder.state.record_scroll(path, synced);
                 has_confirmed = true;
             }
@@ -58,23 +88,22 @@ impl Hints {
         has_confirmed
     }
 
-    /// The scroll as the next synced version, if it equals the file or the synced version.
-    fn known_version(
+    /// The scroll as the next synced version, if it equals what `read` gives.
+    fn known_version<L: Local>(
         &mut self,
-        folder: &mut SyncedFolder<impl Local>,
+        folder: &mut SyncedFolder<L>,
         path: &str,
+        read: impl Fn(&mut SyncedFolder<L>, &str, u64) -> Option<Contents>,
     ) -> Option<Synced> {
         let row = folder.row(path);
-        let (file, scroll, last) = (row.local?, row.remote?, row.synced.unwrap_or_default());
+        let (scroll, last) = (row.local.and(row.remote)?, row.synced.unwrap_or_default());
+        let Hint { checksum, is_executable } = self.get(path, scroll)?;
+        let contents = read(folder, path, scroll.size)?;
         // Each hint is used once, so that a file is not read again in each round.
-        let Hint { checksum, is_executable } = self.0.remove(&key(path, scroll))?;
-        let matches = |contents: &Contents| contents.checksum == checksum;
-        let in_file = (file.size == scroll.size).then(|| folder.read_scanned(path).ok()).flatten();
-        let contents = in_file.map(|(_, contents)| contents).filter(matches).or_else(|| {
-            let may_be_base = row.has_local_change() && last.size == scroll.size;
-            let base = may_be_base.then(|| folder.base(last.digest))??;
-            Some(Contents::from(bytes::Bytes::from(base))).filter(matches)
-        })?;
+        self.0.remove(&key(path, scroll));
+        if contents.checksum != checksum {
+            return None;
+        }
         folder.keep_base(&contents);
         Some(Synced {
             digest: contents.digest,

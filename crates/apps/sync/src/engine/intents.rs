@@ -10,6 +10,7 @@ use crate::batches::batches;
 use crate::contents::WHOLE_BYTES_MAX;
 use crate::error::SyncError;
 use crate::local::Local;
+use crate::plan::Origin;
 use crate::remote::{Attributes, Remote};
 use crate::state::Intent;
 use crate::trees::{Digest, RemoteFile, Synced, Trees};
@@ -42,11 +43,13 @@ pub async fn resolve<R: Remote>(
         if let Some(from) = moved_from {
             let source = folder.row(&from);
             let is_done = match written {
-                Some(_) => row.local.is_some() && source.local.is_none(),
+                Some(moved) => {
+                    row.local.is_some_and(|it| it.digest == moved || source.local.is_none())
+                }
                 None => row.remote.is_some() && source.remote.is_none(),
             };
             if is_done {
-                folder.state.trees.move_synced(&from, &path, 0);
+                folder.state.trees.move_synced(&Origin::new(&from), &path);
             }
             continue;
         }

@@ -1,144 +1,177 @@
-//! Recognizes moved scrolls. The changes of a tenant show a move as a deletion and a write.
+//! Finds out where synced scrolls have gone. The changes of a tenant show a move as a deletion and
+//! a write, and a later write at the old path hides even that.
+//!
+//! A change of a file goes only to the scroll whose [history](super::lineage) leads to the synced
+//! version. If the history no longer reaches that version and shows no move, the path decides.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::Steps;
 use super::folders::paths_of;
+use super::lineage::{read_history, stays};
 use super::synced_folder::SyncedFolder;
 use super::tenant::Tenant;
 use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::Local;
-use crate::plan::{Action, Origin};
-use crate::remote::{Remote, Version};
-use crate::trees::{Digest, RemoteFile, Row, Trees};
+use crate::plan::{Action, Origin, Traces};
+use crate::remote::Remote;
+use crate::trees::{Digest, Place, Row, Synced, Trees};
 use crate::{names, own_data};
 
-/// Maximum histories that one round reads without finding a move. Each is a request.
+/// Maximum histories that one search reads without finding what it wants. Each is a request.
 const MISSES_MAX: usize = 200;
 
-/// Pairs the files whose scrolls are gone with new scrolls.
+/// Pairs the synced versions whose scrolls may have left their paths with changed scrolls.
+#[derive(Default)]
 struct Search<'a> {
-    /// The files and scrolls that have no partner yet.
+    /// The rows that have no partner yet.
     gone: BTreeMap<&'a str, Row>,
-    new: BTreeMap<&'a str, RemoteFile>,
-    origins: BTreeMap<String, Origin>,
-    misses: usize,
+    changed: BTreeMap<&'a str, Row>,
+    /// Where the scrolls of the `gone` rows have been.
+    places: BTreeMap<Place, &'a str>,
+    /// The changed scrolls whose histories were read.
+    examined: HashSet<&'a str>,
+    /// The scrolls that have only been moved away and back.
+    returned: Vec<(&'a str, Place)>,
+    traces: Traces,
 }
 
-impl<'a> Search<'a> {
-    fn new(trees: &Trees, steps: &'a Steps, is_gone: impl Fn(&str, &Row) -> bool) -> Self {
-        let rows = || steps.iter().map(|(action, path)| (action, path.as_str(), trees.get(path)));
-        let gone = rows().filter(|(_, path, row)| is_gone(path, row));
-        let gone: BTreeMap<_, _> = gone.map(|(_, path, row)| (path, row)).collect();
-        let new = rows().take_while(|_| !gone.is_empty()).filter(|(action, _, row)| {
-            **action == Action::Download && row.local.is_none() && row.synced.is_none()
-        });
-        // The contents of these files must be checked, even after a move.
-        let new = new.filter(|(_, path, _)| {
-            own_data::marker_named(names::file_name(path)).is_none()
-                && names::gitignore_folder(path).is_none()
-        });
-        let new = new.filter_map(|(_, path, row)| Some((path, row.remote?))).collect();
-        Self { gone, new, origins: BTreeMap::new(), misses: 0 }
-    }
-
-    fn pair(&mut self, from: &str, to: &str, revision: u64) {
-        self.gone.remove(from);
-        self.new.remove(to);
-        self.origins.insert(to.to_owned(), Origin { path: from.to_owned(), revision });
-    }
-
-    fn is_over(&self) -> bool {
-        self.gone.is_empty() || self.new.is_empty() || self.misses == MISSES_MAX
-    }
-
-    /// Finds the edited files whose move a revert has taken back. Only the history of the deleted
-    /// scroll connects the two paths.
-    async fn follow_reverts(&mut self, remote: &mut impl Remote) -> Result<(), SyncError> {
-        for (from, row) in self.gone.clone() {
-            if self.is_over() || row.is_revert_own.is_none() || !row.has_local_change() {
-                continue;
-            }
-            let history = remote.history(from).await?.unwrap_or_default();
-            let mut paths = history.iter().filter_map(|version| version.path.as_deref());
-            match paths.find(|path| self.new.contains_key(*path)) {
-                Some(to) => self.pair(from, to, 0),
-                None => self.misses += 1,
-            }
-        }
-        Ok(())
-    }
-
-    async fn follow_moves(&mut self, remote: &mut impl Remote) -> Result<(), SyncError> {
-        let file_names: HashSet<_> = self.gone.keys().map(|path| names::file_name(path)).collect();
-        let mut new: Vec<_> = self.new.keys().copied().collect();
-        new.sort_by_key(|path| !file_names.contains(names::file_name(path)));
-        for to in new {
-            if self.is_over() {
-                break;
-            }
-            let history = remote.history(to).await?.unwrap_or_default();
-            // A deletion at this path ends the history of the present scroll.
-            let is_present =
-                |version: &&Version| version.size.is_some() || version.path.as_deref() != Some(to);
-            let mut versions = history.iter().take_while(is_present);
-            match versions.find_map(|version| former_path(version, &self.gone)) {
-                Some(from) => self.pair(from, to, 0),
-                None => self.misses += 1,
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The origins of the new scrolls among the steps.
-pub async fn find(
+/// Traces the scrolls that the steps concern.
+pub async fn trace(
     folder: &mut SyncedFolder<impl Local>,
     tenant: &mut Tenant<impl Remote>,
     steps: &Steps,
-) -> Result<BTreeMap<String, Origin>, SyncError> {
-    let mut search = Search::new(&folder.state.trees, steps, |_, row| row.has_lost_scroll());
+) -> Result<Traces, SyncError> {
+    let mut search = Search::default();
+    let sources = steps.iter().filter_map(|(action, _)| action.source());
+    for path in steps.iter().map(|(_, path)| path.as_str()).chain(sources) {
+        search.check(&mut tenant.remote, path, folder.row(path)).await?;
+    }
+    for &(path, place) in &search.returned {
+        // A move is no write, so it does not beat a deletion.
+        let moved = |it: Synced| Synced { revision: 0, before_move: Some(place), ..it };
+        folder.state.trees.update(path, |row| row.synced = row.synced.map(moved));
+    }
     if !search.gone.is_empty() {
-        disown_replaced(folder, &mut tenant.remote, steps, &search.gone).await?;
+        search.add_changed(&folder.state.trees, steps);
+        // Changed files come first, so that a twin without a change does not take their scrolls.
+        search.follow_moves(&mut tenant.remote, Row::has_local_change, |_| true).await?;
         match_contents(folder, tenant, &mut search).await?;
-        search.follow_reverts(&mut tenant.remote).await?;
-        search.follow_moves(&mut tenant.remote).await?;
+        search.follow_moves(&mut tenant.remote, |_| true, is_new).await?;
     }
-    Ok(search.origins)
+    Ok(search.traces)
 }
 
-/// As [`find`], for the scrolls that have left the old paths of renamed files.
-pub async fn find_moved_scrolls(
-    trees: &Trees,
-    remote: &mut impl Remote,
-    steps: &Steps,
-    renamed: &BTreeMap<&str, &str>,
-) -> Result<BTreeMap<String, Origin>, SyncError> {
-    let mut search = Search::new(trees, steps, |it, _| renamed.contains_key(it));
-    search.follow_moves(remote).await?;
-    Ok(search.origins)
+fn is_new(row: &Row) -> bool {
+    row.local.is_none() && row.synced.is_none()
 }
 
-/// Forgets the merge base of each edited file whose scroll a move has replaced. A merge would
-/// apply the file's deletions to the moved scroll, just as that scroll's own file is removed.
-async fn disown_replaced(
-    folder: &mut SyncedFolder<impl Local>,
-    remote: &mut impl Remote,
-    steps: &Steps,
-    gone: &BTreeMap<&str, Row>,
-) -> Result<(), SyncError> {
-    let merges = paths_of(steps, &Action::Download).filter(|path| {
-        let row = folder.row(path);
-        row.local.is_some() && row.synced.is_some() && row.has_local_change()
-    });
-    for path in merges.take(MISSES_MAX).collect::<Vec<_>>() {
-        let history = remote.history(path).await?.unwrap_or_default();
-        if history.iter().any(|version| former_path(version, gone).is_some()) {
-            folder.disown(&[path])?;
+impl<'a> Search<'a> {
+    /// Adds a row to the search if its scroll is gone, or if a change of its file is at stake and
+    /// the scroll may be another one.
+    async fn check(
+        &mut self,
+        remote: &mut impl Remote,
+        path: &'a str,
+        row: Row,
+    ) -> Result<(), SyncError> {
+        let synced = row.synced.filter(|it| !it.is_suspended && row.has_remote_change());
+        let Some(synced) = synced else { return Ok(()) };
+        let place = synced.place(path);
+        if let Some(scroll) = row.remote {
+            let Some(place) = place.filter(|_| row.has_local_change()) else { return Ok(()) };
+            let history = read_history(remote, path, scroll.revision).await?;
+            let stays = stays(&history, path, scroll.revision);
+            if stays.iter().any(|stay| stay.is_unwritten_since(place)) {
+                self.returned.push((path, place));
+            }
+            if stays.iter().any(|stay| stay.certain().contains(&place)) {
+                return Ok(());
+            }
+            if !stays.iter().any(|stay| stay.possible().contains(&place)) {
+                self.traces.replaced.insert(path.to_owned());
+            }
         }
+        if row.is_revert_own.is_some() && row.has_local_change() {
+            // Only this history connects the paths of a move that a revert has taken back.
+            let history = remote.history(path).await?.unwrap_or_default();
+            let earlier = stays(&history, path, synced.revision).into_iter().skip(1);
+            self.places.extend(earlier.map(|stay| (stay.end(), path)));
+        }
+        self.places.extend(place.map(|place| (place, path)));
+        self.gone.insert(path, row);
+        Ok(())
     }
-    Ok(())
+
+    fn add_changed(&mut self, trees: &Trees, steps: &'a Steps) {
+        // The contents of these files must be checked, even after a move.
+        let paths = paths_of(steps, &Action::Download).filter(|path| {
+            own_data::marker_named(names::file_name(path)).is_none()
+                && names::gitignore_folder(path).is_none()
+        });
+        self.changed.extend(paths.map(|path| (path, trees.get(path))));
+    }
+
+    fn pair(&mut self, from: &str, to: &str, revision: u64, place: Option<Place>) {
+        if self.gone.remove(from).is_some_and(|row| row.remote.is_some()) {
+            self.traces.replaced.insert(from.to_owned());
+        }
+        self.changed.remove(to);
+        self.traces
+            .origins
+            .insert(to.to_owned(), Origin { path: from.to_owned(), revision, place });
+    }
+
+    /// Reads the histories of some changed scrolls, until the wanted rows have their partners.
+    async fn follow_moves(
+        &mut self,
+        remote: &mut impl Remote,
+        is_wanted: fn(&Row) -> bool,
+        is_candidate: fn(&Row) -> bool,
+    ) -> Result<(), SyncError> {
+        let wanted = self.gone.iter().filter(|(_, row)| is_wanted(row));
+        let mut wanted: HashSet<_> = wanted.map(|(path, _)| *path).collect();
+        let file_names: HashSet<_> = wanted.iter().map(|path| names::file_name(path)).collect();
+        let candidates = self.changed.iter().filter(|(_, row)| is_candidate(row));
+        let mut candidates: Vec<_> = candidates.map(|(path, row)| (*path, *row)).collect();
+        candidates
+            .sort_by_key(|(to, row)| (!is_new(row), !file_names.contains(names::file_name(to))));
+        let mut misses = 0;
+        for (to, row) in candidates {
+            if wanted.is_empty() || misses == MISSES_MAX {
+                break;
+            }
+            if self.examined.insert(to) {
+                let from = self.find_source(remote, to, row.remote_revision()).await?;
+                misses += usize::from(!from.is_some_and(|from| wanted.remove(from)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Pairs a scroll with the row from whose synced version it descends, and returns that path.
+    async fn find_source(
+        &mut self,
+        remote: &mut impl Remote,
+        to: &str,
+        revision: u64,
+    ) -> Result<Option<&'a str>, SyncError> {
+        let history = read_history(remote, to, revision).await?;
+        for stay in stays(&history, to, revision) {
+            let mut known = self.places.range(stay.possible()).rev();
+            let found = known.find(|(_, from)| **from != to && self.gone.contains_key(*from));
+            if let Some((&place, &from)) = found {
+                if !stay.certain().contains(&place) {
+                    self.traces.doubtful.insert(to.to_owned());
+                }
+                let revision = if stay.is_unwritten_since(place) { revision } else { 0 };
+                self.pair(from, to, revision, Some(place));
+                return Ok(Some(from));
+            }
+        }
+        Ok(None)
+    }
 }
 
 /// For a file without an edit, equal contents are proof enough. They show in the hint of a new
@@ -155,7 +188,9 @@ async fn match_contents<R: Remote>(
     // All empty files look alike, so only the history shows where one has gone.
     sizes.remove(&0);
     let (mut hinted, mut unknown) = (Vec::new(), Vec::new());
-    for (&path, &scroll) in search.new.iter().filter(|(_, scroll)| sizes.contains(&scroll.size)) {
+    let new = search.changed.iter().filter(|(_, row)| is_new(row));
+    let new = new.filter_map(|(path, row)| Some((*path, row.remote?)));
+    for (path, scroll) in new.filter(|(_, scroll)| sizes.contains(&scroll.size)) {
         match tenant.hints.get(path, scroll) {
             Some(hint) => hinted.push((path, scroll, hint)),
             None if scroll.size <= R::SIZES.batched => unknown.push((path, scroll)),
@@ -176,7 +211,7 @@ async fn match_contents<R: Remote>(
         if let Some((from, row)) = sources.get_mut(&digest).and_then(Vec::pop) {
             // Without a revision, the next round compares the scroll and finds its new bit.
             let is_same = row.synced.is_some_and(|it| it.is_executable == is_executable);
-            search.pair(from, to, if is_same { revision } else { 0 });
+            search.pair(from, to, if is_same { revision } else { 0 }, None);
         }
     };
     for (to, scroll, hint) in hinted {
@@ -193,12 +228,4 @@ async fn match_contents<R: Remote>(
         }
     }
     Ok(())
-}
-
-/// The path of a version or of its source, if it belongs to a file whose scroll is gone.
-fn former_path<'a>(version: &'a Version, gone: &BTreeMap<&str, Row>) -> Option<&'a str> {
-    let own = version.path.as_deref().map(|path| (path, version.revision));
-    let source = version.moved_from.as_ref().map(|(path, revision)| (path.as_str(), *revision));
-    let mut places = own.into_iter().chain(source);
-    places.find_map(|(path, at)| (gone.get(path)?.synced?.revision <= at).then_some(path))
 }

@@ -1,7 +1,5 @@
 //! Asks the [planner](crate::plan) for steps, and holds the paths whose steps cannot succeed.
 
-use std::collections::BTreeMap;
-
 use ranch_proto::Coordinate;
 
 use super::folders::folder_id;
@@ -11,7 +9,7 @@ use crate::error::SyncError;
 use crate::holds::{Until, attempt};
 use crate::in_use;
 use crate::local::Local;
-use crate::plan::{self, Action, Origin};
+use crate::plan::{self, Action, Traces};
 use crate::remote::Identity;
 use crate::report::Problem;
 
@@ -24,8 +22,8 @@ pub async fn confirmed_steps(
     identity: &Identity,
     options: &Options,
 ) -> Result<Steps, SyncError> {
-    let origins = BTreeMap::new();
-    let (mut steps, mut confirmed) = (self::steps(folder, identity, options, &origins), Vec::new());
+    let traces = Traces::default();
+    let (mut steps, mut confirmed) = (self::steps(folder, identity, options, &traces), Vec::new());
     // A file is briefly missing while an editor replaces it, and a scan misses a file that is
     // moved meanwhile. So two scans must agree before a scroll is deleted or moved.
     for _ in 0..WAITS_MAX {
@@ -34,6 +32,10 @@ pub async fn confirmed_steps(
         let missing = steps.iter().filter_map(|(action, path)| match action {
             Action::DeleteRemote if stays_undecided(path) => None,
             Action::DeleteRemote => Some(path.clone()),
+            // The scroll may have moved, and the deletion then follows it.
+            Action::Forget | Action::Download if folder.row(path).has_lost_file() => {
+                Some(path.clone())
+            }
             Action::MoveRemote { from, .. } => Some(from.clone()),
             _ => None,
         });
@@ -47,7 +49,7 @@ pub async fn confirmed_steps(
         folder.wait_for_editors().await;
         folder.invalidate_all();
         folder.scan()?;
-        (steps, confirmed) = (self::steps(folder, identity, options, &origins), missing);
+        (steps, confirmed) = (self::steps(folder, identity, options, &traces), missing);
     }
     Ok(steps)
 }
@@ -57,7 +59,7 @@ pub fn steps(
     folder: &mut SyncedFolder<impl Local>,
     identity: &Identity,
     options: &Options,
-    origins: &BTreeMap<String, Origin>,
+    traces: &Traces,
 ) -> Steps {
     folder.prepare_plan();
     let trees = &folder.state.trees;
@@ -67,13 +69,15 @@ pub fn steps(
         trees,
         protection: &folder.protection,
         holds: &folder.holds,
-        origins,
+        traces,
         naming: folder.local().naming(),
         may_move,
         folder_id,
     });
     let mut steps: Steps =
         plan.actions.into_iter().map(|(path, it)| (it, path.to_owned())).collect();
+    let conflicts: Steps =
+        plan.conflicts.into_iter().map(|(path, it)| (it, path.to_owned())).collect();
     let mut blocked: Vec<_> =
         plan.blocked.into_iter().map(|(path, it)| (path.to_owned(), it)).collect();
     let is_planned = |path: &str| steps.binary_search_by(|(_, it)| it.as_str().cmp(path)).is_ok();
@@ -88,6 +92,7 @@ pub fn steps(
         }
         !matches!(folder.holds.until(path), Some(Until::Change(_)))
     });
+    steps.extend(conflicts);
     for (path, problem) in blocked {
         folder.holds.add(&path, Until::Plan, problem);
     }

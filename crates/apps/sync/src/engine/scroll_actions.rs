@@ -12,8 +12,8 @@ use crate::damage::is_readable;
 use crate::error::SyncError;
 use crate::in_use;
 use crate::local::{Failure, Local, Stat};
-use crate::plan::Action;
 use crate::plan::folders::remote_moves;
+use crate::plan::{Action, Origin};
 use crate::remote::{Attributes, FolderMove, LargeWrite, Remote, ScrollWrite};
 use crate::report::{Event, Side};
 use crate::state::Intent;
@@ -58,7 +58,11 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
                 let (stat, contents) = match self.folder.read_file(path, WHOLE_BYTES_MAX) {
                     // The file has got a secret or has grown since the scan. The next plan decides.
                     Ok(_)
-                        if self.folder.protection.secrets.contains_key(path)
+                        if self
+                            .folder
+                            .protection
+                            .new_secret(path, &self.folder.row(path))
+                            .is_some()
                             || self.tenant.needs_parts(&self.folder.row(path)) =>
                     {
                         continue;
@@ -239,7 +243,7 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
         self.folder.begin_intents(moves.iter().map(intent).collect())?;
         let result = match (folders, moves) {
             _ if self.folder.is_dry_run() => Some(Ok(())),
-            (Some(FolderMove { from, to }), _) => {
+            (Some(FolderMove { from, to, .. }), _) => {
                 Some(self.tenant.remote.rename(&format!("{from}/"), &format!("{to}/")).await?)
             }
             (None, [(from, to)]) => Some(self.tenant.remote.rename(from, to).await?),
@@ -256,7 +260,7 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
             match result {
                 Ok(()) => {
                     self.folder.state.trees.update(from, |row| row.remote = None);
-                    self.folder.state.trees.move_synced(from, to, 0);
+                    self.folder.state.trees.move_synced(&Origin::new(from), to);
                     self.reporter.event(Event::Moved { side: Side::Remote, from, to });
                 }
                 Err(Failure::Changed) => self.folder.fail(to, Failure::Changed),

@@ -148,12 +148,13 @@ impl<L: Local> SyncedFolder<L> {
     }
 
     /// Makes the rules for a folder's contents apply under its new name too.
-    pub fn extend_rules(&mut self, FolderMove { from, to }: &FolderMove) {
+    pub fn extend_rules(&mut self, FolderMove { from, to, .. }: &FolderMove) {
         self.protection.privacy.extend_rules(&self.local, from, to);
     }
 
     pub fn prepare_plan(&mut self) {
         self.protection.prepare(&self.local, &self.state.trees, &self.holds);
+        self.compare_secrets();
     }
 
     pub fn explain(&mut self, path: &str) -> Explanation {

@@ -10,7 +10,9 @@ use super::hints::Hints;
 use crate::batches::batches;
 use crate::error::SyncError;
 use crate::local::Failure;
-use crate::remote::{Attributes, Change, Changes, Identity, Remote, ScrollWrite};
+use crate::remote::{
+    Attributes, Change, ChangeCause, Changes, FolderMove, Identity, Remote, ScrollWrite,
+};
 use crate::state::{Anchor, State};
 use crate::trees::{RemoteFile, Row, Synced, Trees};
 
@@ -150,20 +152,21 @@ impl<R: Remote> Tenant<R> {
             if (head.cursor > 0 || is_large) && !is_synced(trees, &change) {
                 self.hints.add(&change);
             }
+            let is_own = change.key_id == self.identity.key_id;
             if let Some(moved) = change.folder_move.filter(|_| head.cursor > 0) {
+                let moved = FolderMove { is_own, ..*moved };
                 // Each scroll of a folder repeats the move.
-                if head.folder_moves.values().next_back() == Some(&*moved) {
+                if head.folder_moves.values().next_back() == Some(&moved) {
                     head.folder_moves.pop_last();
                 }
-                head.folder_moves.insert(change.revision, *moved);
+                head.folder_moves.insert(change.revision, moved);
             }
             trees.update(&change.path, |row| {
                 row.remote = change.scroll;
-                row.is_revert_own =
-                    change.reverted_by.as_ref().map(|key| *key == self.identity.key_id);
+                row.is_revert_own = (change.cause == Some(ChangeCause::Restore)).then_some(is_own);
                 // A scroll can get an expiry without a new revision.
                 if let Some(synced) = &mut row.synced {
-                    synced.expires |= change.is_expiry;
+                    synced.expires |= change.cause == Some(ChangeCause::Expiry);
                 }
             });
             if let Some(RemoteFile { revision, .. }) = change.scroll {

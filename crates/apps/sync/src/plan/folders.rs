@@ -32,11 +32,21 @@ pub fn last_write(trees: &Trees, folder: &str) -> u64 {
     trees.below(folder).filter_map(|(_, row)| Some(row.synced?.revision)).max().unwrap_or(0)
 }
 
-/// Where the ranch's folder moves, given by revision, have taken some folders.
+/// Where the ranch's folder moves, given by revision, have taken some folders. The result is
+/// the folder's [own](FolderMove::is_own) only if each of its moves is.
 pub fn recorded(
     trees: &Trees,
     records: &BTreeMap<u64, FolderMove>,
     folders: &BTreeSet<&str>,
+) -> Renames {
+    recorded_after(records, folders, |folder| last_write(trees, folder))
+}
+
+/// As [`recorded`], for the moves after some revision of each folder.
+pub fn recorded_after(
+    records: &BTreeMap<u64, FolderMove>,
+    folders: &BTreeSet<&str>,
+    revision: impl Fn(&str) -> u64,
 ) -> Renames {
     let mut by_source = HashMap::<_, BTreeMap<_, _>>::new();
     for (revision, moved) in records {
@@ -47,11 +57,13 @@ pub fn recorded(
         moves.filter_map(|moves| moves.range(after + 1..).next()).min()
     };
     let follow = |from: &&str| {
-        let (mut to, mut after) = ((*from).to_owned(), last_write(trees, from));
+        let (mut to, mut after) = ((*from).to_owned(), revision(from));
+        let mut is_own = true;
         while let Some((revision, moved)) = next_move(&to, after) {
+            is_own &= moved.is_own;
             (to, after) = (moved.target(&to).unwrap_or_else(|| moved.to.clone()), *revision);
         }
-        rename(from, &to)
+        rename(from, &to).map(|(from, moved)| (from, FolderMove { is_own, ..moved }))
     };
     folders.iter().filter_map(follow).collect()
 }

@@ -1,13 +1,13 @@
-//! Turns pairs of a deletion and a creation into moves.
+//! Turns pairs of a deletion and a creation into moves, so that changes follow their notes.
 //!
 //! Equal files pair by the ends of their paths, so a copied folder pairs file by file. If a new
 //! file may be any of several missing ones, it is uploaded (R29): a wrong pair would give it the
 //! history of another file, and the edits that others have made there meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::folders::scrolls_below;
-use super::{Action, FolderId, Input, Plan};
+use super::{Action, FolderId, Input, Origin, Plan};
 use crate::names;
 use crate::trees::{Digest, Row, Trees};
 
@@ -42,9 +42,12 @@ fn likeness<'a>(
     folder_id: FolderId<'_>,
 ) -> Option<Likeness<'a>> {
     match compared {
-        Trait::Id => (row.file_id != 0).then_some(Likeness::Id(row.file_id)),
+        Trait::Id => {
+            let id = row.displaced_id().unwrap_or(row.file_id);
+            (id != 0).then_some(Likeness::Id(id))
+        }
         Trait::Contents(words) => {
-            let local = row.local.map(|file| (file.digest, file.size));
+            let local = row.own_file().map(|file| (file.digest, file.size));
             let (digest, size) = local.or(row.synced.map(|it| (it.digest, it.size)))?;
             let inner_starts = path.rmatch_indices('/').map(|(at, _)| at + 1);
             let start = [path.len()].into_iter().chain(inner_starts).chain([0]).nth(words)?;
@@ -58,14 +61,17 @@ fn likeness<'a>(
     }
 }
 
-pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
-    let Input { trees, may_move, folder_id, .. } = input;
+/// The old and the new paths of the renamed files whose scrolls have left the old paths too.
+type Renamed<'a> = BTreeMap<&'a str, &'a str>;
+
+pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) -> Renamed<'a> {
+    let Input { trees, traces, may_move, folder_id, .. } = input;
     let rows = || plan.actions.keys().map(|path| (*path, trees.get(path)));
-    let is_missing =
-        |row: &Row| row.local.is_none() && row.synced.is_some_and(|it| !it.is_suspended);
-    let mut missing: BTreeMap<_, _> = rows().filter(|(_, row)| is_missing(row)).collect();
+    let missing = rows().filter(|(_, row)| row.has_lost_file() && !row.is_unclear());
+    let mut missing: BTreeMap<_, _> = missing.collect();
+    let mut renamed = Renamed::new();
     if missing.is_empty() {
-        return;
+        return renamed;
     }
     let mut new: Vec<_> =
         rows().filter(|(_, row)| row.local.is_some() && row.synced.is_none()).collect();
@@ -77,7 +83,7 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
         let likeness = |path: &'a str, row: &Row| likeness(compared, (path, row), folder_id);
         let mut sources = BTreeMap::new();
         for (&path, row) in &missing {
-            let only = Some((path, row.remote.is_some()));
+            let only = Some((path, row.remote.is_some() && !traces.replaced.contains(path)));
             sources.entry(likeness(path, row)).and_modify(|it| *it = None).or_insert(only);
         }
         sources.remove(&None);
@@ -93,9 +99,14 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
                 }
                 (true, false) if is_single_move(trees, from, to) => moves.push((from, to)),
                 (false, true) => {
-                    plan.actions.insert(to, Action::Rebase { from: from.to_owned() });
+                    plan.actions.insert(to, Action::Rebase { from: Origin::new(from) });
                 }
-                _ => return true,
+                (false, false) => {
+                    renamed.insert(from, to);
+                    missing.remove(from);
+                    return false;
+                }
+                (true, _) => return true,
             }
             plan.actions.remove(from);
             missing.remove(from);
@@ -105,30 +116,7 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
     for (from, to) in moves {
         plan.actions.insert(to, Action::MoveRemote { folders: None, from: from.to_owned() });
     }
-}
-
-/// The old and the new path of each renamed file whose scroll is gone, so that it is uploaded.
-pub fn renamed_without_scroll<'a>(
-    trees: &Trees,
-    steps: &'a [(Action, String)],
-    folder_id: FolderId<'_>,
-) -> BTreeMap<&'a str, &'a str> {
-    let rows = |wanted: Action| {
-        let paths = steps.iter().filter(move |(action, _)| *action == wanted);
-        let rows = paths.map(|(_, path)| (path.as_str(), trees.get(path)));
-        rows.filter(|(_, row)| row.remote.is_none())
-    };
-    let gone = rows(Action::Forget).filter(|(_, row)| row.local.is_none()).collect::<Vec<_>>();
-    let traits = &traits(gone.iter().map(|(path, _)| *path));
-    let likenesses = |path: &'a str, row: Row| {
-        traits.iter().filter_map(move |compared| likeness(*compared, (path, &row), folder_id))
-    };
-    let mut targets = BTreeMap::new();
-    for (to, row) in rows(Action::Upload).filter(|it| !gone.is_empty() && it.1.synced.is_none()) {
-        targets.extend(likenesses(to, row).map(|it| (it, to)));
-    }
-    let pair = |(from, row)| Some((from, *likenesses(from, row).find_map(|it| targets.get(&it))?));
-    gone.into_iter().filter_map(pair).collect()
+    renamed
 }
 
 /// Whether the ranch would move just this scroll to just this path. It also moves the scrolls below
@@ -140,27 +128,88 @@ pub fn is_single_move(trees: &Trees, from: &str, to: &str) -> bool {
         && scrolls_below(trees, to).next().is_none()
 }
 
-/// Renames the files of moved scrolls, so that their edits move along.
-pub fn follow_remote_moves<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
-    let Input { trees, origins, .. } = input;
-    for (to, origin) in origins {
-        let (source, target) = (trees.get(&origin.path), trees.get(to));
-        let is_free = |path| trees.get(path).local.is_none();
-        let can_move = source.remote.is_none()
-            && source.synced.is_some()
-            && target.synced.is_none()
-            && !input.is_pinned(&origin.path)
-            && input.protection.check_bit(to, source.has_executable_file()).is_ok()
-            && plan.actions.get(to.as_str()) == Some(&Action::Download)
+/// Lets the deletion of a scroll follow its file into another folder. A new name counts as an edit,
+/// which beats a deletion. Hidden files stay, because not all of their moves are traced.
+pub fn follow_remote_deletions<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &mut Plan<'a>) {
+    let Input { trees, traces, .. } = input;
+    let moved: BTreeSet<_> = traces.origins.values().map(|it| it.path.as_str()).collect();
+    for (&from, &to) in renamed.iter().filter(|(from, _)| !moved.contains(*from)) {
+        let name = names::file_name(to);
+        if name == names::file_name(from)
+            && !names::is_hidden(name)
+            && trees.get(to).local.map(|it| it.digest) == trees.get(from).synced.map(|it| it.digest)
+            && plan.actions.get(to) == Some(&Action::Upload)
+        {
+            plan.actions.insert(to, Action::Rebase { from: Origin::new(from) });
+            plan.actions.remove(from);
+        }
+    }
+}
+
+/// Lets the edits and deletions of files follow their moved scrolls. An edit that cannot follow is
+/// a conflict, and so are two different renames.
+pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &mut Plan<'a>) {
+    let Input { trees, traces, .. } = input;
+    let is_planned = |(to, Origin { path: from, .. }): &(&String, &Origin)| {
+        let source = trees.get(from);
+        let may_move = || {
+            !input.is_pinned(from)
+                && input.protection.check_bit(to, source.has_executable_file()).is_ok()
+        };
+        source.synced.is_some()
+            && matches!(plan.actions.get(to.as_str()), Some(Action::Download | Action::Forget))
             && matches!(
-                plan.actions.get(origin.path.as_str()),
-                Some(Action::RemoveLocal | Action::Upload | Action::SetAside)
+                plan.actions.get(from.as_str()),
+                Some(Action::Forget | Action::RemoveLocal | Action::Upload | Action::SetAside)
             )
-            && names::prefixes_of(to).all(is_free)
-            && trees.below(to).all(|(_, row)| row.local.is_none());
-        if can_move {
-            plan.actions.remove(origin.path.as_str());
-            plan.actions.insert(to, Action::MoveLocal { from: origin.clone() });
+            && (source.has_lost_file() || may_move())
+    };
+    let is_clear = |to: &str, from: &str| {
+        !renamed.contains_key(from)
+            && !trees.get(from).is_unclear()
+            && !(traces.doubtful.contains(to) && trees.get(from).has_local_change())
+    };
+    let is_free = |to: &str| {
+        trees.get(to).synced.is_none()
+            && names::prefixes_of(to).all(|path| trees.get(path).local.is_none())
+            && trees.below(to).all(|(_, row)| row.local.is_none())
+    };
+    let moves = traces.origins.iter().filter(is_planned);
+    let (ready, others): (Vec<_>, Vec<_>) =
+        moves.partition(|(to, from)| is_clear(to, &from.path) && is_free(to));
+    let mut leaving = BTreeSet::new();
+    for (to, origin) in ready {
+        let (is_deleted, from) = (trees.get(&origin.path).has_lost_file(), origin.clone());
+        let action = if is_deleted { Action::Rebase { from } } else { Action::MoveLocal { from } };
+        plan.actions.insert(to, action);
+        plan.actions.remove(origin.path.as_str());
+        leaving.insert(&origin.path);
+    }
+    for (to, Origin { path: from, .. }) in others {
+        let (source, target) = (trees.get(from), trees.get(to));
+        let is_removed = matches!(
+            plan.actions.get(from.as_str()),
+            Some(Action::RemoveLocal | Action::Evict | Action::SetAside)
+        );
+        if is_removed {
+            continue;
+        }
+        let is_outdated = target.synced.is_some() && !target.has_local_change();
+        if is_clear(to, from) && (leaving.contains(to) || (is_outdated && !input.is_pinned(to))) {
+            // The next plan finds the new path free.
+            if is_outdated {
+                plan.actions.insert(to, Action::Evict);
+            }
+            plan.actions.remove(from.as_str());
+            leaving.insert(from);
+            continue;
+        }
+        plan.actions.insert(from, Action::Forget);
+        // If the old path has another scroll, the file becomes a conflict copy, which is reported.
+        let stays = (source.own_file().is_some() || source.is_unclear()) && source.remote.is_none();
+        if let Some(copy) = renamed.get(from.as_str()).copied().or(stays.then_some(from.as_str())) {
+            let (copy, from) = (copy.to_owned(), from.clone());
+            plan.conflicts.insert(to, Action::ReportConflict { copy, from });
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::report::Problem;
 use crate::trees::{Row, Trees};
 
 pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
-    let Input { trees, holds, origins, naming, .. } = input;
+    let Input { trees, holds, traces, naming, .. } = input;
     let downloads = plan.actions.iter().filter(|(_, action)| **action == Action::Download);
     let new: Vec<_> =
         downloads.map(|(path, _)| *path).filter(|it| is_new(&trees.get(it))).collect();
@@ -26,7 +26,7 @@ pub fn make_room<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
             spellings.claim(path);
         }
         // Any other move may turn out to be impossible, so its source keeps its spelling.
-        let sources = origins.iter().map(|(to, origin)| (to, origin.path.as_str()));
+        let sources = traces.origins.iter().map(|(to, origin)| (to, origin.path.as_str()));
         let moved = sources.filter(|(to, from)| names::folded(to) == names::folded(from));
         let moved: BTreeSet<_> = moved.map(|(_, from)| from).collect();
         for (path, _) in trees.iter().filter(|(_, row)| row.local.is_some()) {

@@ -122,11 +122,18 @@ pub fn renamed_folders(
             signs.entry(pair).and_modify(|it| *it = false).or_insert(moved.is_some());
         }
     }
+    // An editor that still has a note open makes the old folder again.
+    let is_recreated = |folder: &str| {
+        let mut notes = trees.below(folder).filter(|(_, row)| row.synced.is_some()).peekable();
+        local.folder_id(folder).is_none_or(|id| folder_ids.get(folder) != Some(&id))
+            && notes.peek().is_some()
+            && notes.all(|(path, _)| local.read_start(path, 1).is_empty())
+    };
     signs.retain(|(from, to), is_single| {
         let is_other = |id: &u64| local.folder_id(to) != Some(*id);
         !(*is_single && folder_ids.get(*from).is_some_and(is_other))
             && trees.below(to).all(|(_, row)| row.synced.is_none())
-            && !local.has_folder(from)
+            && (!local.has_folder(from) || is_recreated(from))
     });
     renamed.extend(signs.into_keys());
     renamed.into_iter().map(|(from, to)| (from.to_owned(), to.to_owned())).collect()

@@ -8,13 +8,16 @@ mod accidents;
 mod attributes;
 #[cfg(unix)]
 mod costs;
+mod credentials;
 #[cfg(unix)]
 mod disk;
 mod folders;
 #[cfg(unix)]
 mod in_use;
+mod like_git;
 mod lists;
 mod merges;
+mod moves;
 mod notes;
 mod privacy;
 mod protection;

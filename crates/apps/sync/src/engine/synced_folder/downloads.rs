@@ -153,6 +153,13 @@ impl<'a, L: Local> Downloads<'a, L> {
         if row.local.is_none() && is_lock(path, &contents.held, scroll.ttl_s) {
             return Err(Failure::Problem(Problem::ExpiresSoon));
         }
+        // Only the planned version is known to be the note that the file's change belongs to.
+        if row.synced.is_some()
+            && row.has_local_change()
+            && scroll.revision != row.remote_revision()
+        {
+            return Err(Failure::Changed);
+        }
         self.folder
             .protection
             .check_arrival(path, &row, contents.digest)

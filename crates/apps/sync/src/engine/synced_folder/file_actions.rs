@@ -84,10 +84,10 @@ impl<'a, L: Local> FileActions<'a, L> {
         });
         self.folder.begin_intents(intents.collect())?;
         for (action, to) in steps {
-            if let Action::MoveLocal { from: Origin { path: from, revision } } = action
+            if let Action::MoveLocal { from: origin @ Origin { path: from, .. } } = action
                 && self.rename_file(from, to, to)
             {
-                self.folder.state.trees.move_synced(from, to, *revision);
+                self.folder.state.trees.move_synced(origin, to);
                 self.reporter.event(Event::Moved { side: Side::Local, from, to });
             }
         }

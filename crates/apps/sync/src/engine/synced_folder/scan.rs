@@ -10,7 +10,7 @@ use crate::local::{Failure, Local, Scan, Stat};
 use crate::names;
 use crate::report::Problem;
 use crate::selection::Selection;
-use crate::trees::{Digest, LocalFile};
+use crate::trees::{Digest, LocalFile, Row};
 
 /// Programs and file systems round the time of a file by up to this number of seconds.
 const TIME_STEP_S: u64 = 2;
@@ -51,8 +51,7 @@ impl<L: Local> SyncedFolder<L> {
         if scanned.contains("") {
             self.state.apply_secret_rules();
         }
-        has_changed |=
-            self.protection.leave_out(&self.local, &self.state.trees, &scanned, &mut scan);
+        has_changed |= self.protection.leave_out(&self.local, &self.state, &scanned, &mut scan);
         // A program may have closed a file without changing it.
         has_changed |= self.holds.iter().any(|(path, it)| it.is_in_use() && scanned.contains(path));
         let Scan { mut files, skipped, .. } = scan;
@@ -77,19 +76,24 @@ impl<L: Local> SyncedFolder<L> {
         for (path, problem) in skipped {
             self.holds.add(&path, Until::Scan, problem);
         }
+        let mut replaced = BTreeMap::new();
         for (path, stat) in files {
-            let before = self.row(&path).local;
+            let Row { local: before, file_id, synced, .. } = self.row(&path);
             if before.is_some_and(|file| file.stamp == stat.stamp) {
                 continue;
             }
-            match self.read_file(&path, 0) {
+            match self.read_and_record(&path, 0, 0) {
                 Ok((stat, contents)) => {
                     let known = before.map(|file| (file.digest, file.is_executable));
                     has_changed |= known != Some((contents.digest, stat.is_executable));
+                    if synced.is_some() && (stat.id == 0 || stat.id != file_id) {
+                        replaced.insert(path, file_id);
+                    }
                 }
                 Err(failure) => self.skip(&path, failure),
             }
         }
+        self.state.trees.mark_displaced(&replaced);
         // A watch scans without a run. Before the first run, the location may still be wrong.
         if self.protection.privacy.memory.is_urgent() && self.state.location().is_some() {
             self.save()?;
@@ -118,9 +122,24 @@ impl<L: Local> SyncedFolder<L> {
         self.holds.add(path, Until::Scan, problem);
     }
 
-    /// Reads a file, searches it for secrets, and records it in the local tree.
+    /// Reads a file that a scan has seen. If it was replaced since, only the next scan can tell
+    /// whether it is still the same note.
     pub fn read_file(&mut self, path: &str, held_bytes: u64) -> Result<(Stat, Contents), Failure> {
+        self.read_and_record(path, held_bytes, self.row(path).file_id)
+    }
+
+    /// Reads a file, searches it for secrets, and records it in the local tree. The file must have
+    /// the `id`, unless that is 0.
+    fn read_and_record(
+        &mut self,
+        path: &str,
+        held_bytes: u64,
+        id: u64,
+    ) -> Result<(Stat, Contents), Failure> {
         let (stat, pieces) = self.local.read(path, self.bytes_max)?;
+        if id != 0 && id != stat.id {
+            return Err(self.distrust_stamp(path));
+        }
         if self.protection.has_moved_in(path, &stat, &self.row(path)) {
             return Err(Failure::Changed);
         }
@@ -135,17 +154,49 @@ impl<L: Local> SyncedFolder<L> {
         Ok((stat, contents))
     }
 
+    /// Finds the files whose secrets are all in their synced scrolls. An upload is conditional on
+    /// that version, so it never brings back a secret that someone has removed from the ranch.
+    pub(super) fn compare_secrets(&mut self) {
+        let paths: Vec<_> = self.protection.secrets.keys().cloned().collect();
+        let cleared = paths.into_iter().filter_map(|path| {
+            let digest = self.digest_without_new_secret(&path)?;
+            Some((path, digest))
+        });
+        self.protection.without_new_secrets = cleared.collect();
+    }
+
+    fn digest_without_new_secret(&mut self, path: &str) -> Option<Digest> {
+        let row = self.row(path);
+        let (file, synced) = (row.local?, row.remote.and(row.synced)?);
+        if file.digest == synced.digest {
+            return Some(file.digest);
+        }
+        let base = self.local.base(synced.digest)?;
+        let (_, contents) = self.peek(path).ok()?;
+        let secrets = self.protection.privacy.ignore.secrets_for(path, &self.secrets);
+        let Some(finding) = secrets.in_edit(path, &base, contents.whole()?) else {
+            return Some(contents.digest);
+        };
+        // The message names the line of the new secret.
+        self.protection.record_secret(path, Some(finding));
+        None
+    }
+
     /// Reads a file whose contents a scan has seen, and has searched for secrets.
     pub fn read_scanned(&mut self, path: &str) -> Result<(Stat, Contents), Failure> {
         let (stat, contents) = self.peek(path)?;
         if self.row(path).local.is_none_or(|file| file.digest != contents.digest) {
-            // The next scan must read the file, whatever its stamp says.
-            self.state.trees.update(path, |row| {
-                row.local = row.local.map(|file| LocalFile { stamp: 0, ..file });
-            });
-            return Err(Failure::Changed);
+            return Err(self.distrust_stamp(path));
         }
         Ok((stat, contents))
+    }
+
+    /// Makes the next scan read a file that has changed, whatever its stamp says.
+    fn distrust_stamp(&mut self, path: &str) -> Failure {
+        self.state.trees.update(path, |row| {
+            row.local = row.local.map(|file| LocalFile { stamp: 0, ..file });
+        });
+        Failure::Changed
     }
 
     pub(super) fn record_file(&mut self, path: &str, stat: Stat, digest: Digest) {
@@ -164,7 +215,14 @@ impl<L: Local> SyncedFolder<L> {
             modified_s > 0 && times.contains(&u64::from(before.modified_s))
         });
         let file = LocalFile { digest, size, stamp, modified_s, is_backdated, is_executable };
-        self.state.trees.update(path, |row| (row.local, row.file_id) = (Some(file), stat.id));
+        self.state.trees.update(path, |row| {
+            (row.local, row.file_id) = (Some(file), stat.id);
+            if let Some(synced) =
+                row.synced.as_mut().filter(|it| it.is_copied && it.digest == digest)
+            {
+                (synced.is_copied, synced.is_suspended) = (false, false);
+            }
+        });
     }
 
     /// Reads a file without recording it. Its contents must not be uploaded.

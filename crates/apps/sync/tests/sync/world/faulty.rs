@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ranch_http_client::ClientError;
-use ranch_sync::local::{Failure, FileWrite, KnownFolders, Pieces, RuleSource, Scan, Stat};
+use ranch_sync::local::{Failure, FileWrite, Home, KnownFolders, Pieces, RuleSource, Scan, Stat};
 use ranch_sync::names::Naming;
 use ranch_sync::remote::{
     Arrived, Attributes, Changes, Identity, LargeRead, LargeWrite, Metadata, Scroll, ScrollWrite,
@@ -218,6 +218,15 @@ impl<F: Syncable> Remote for FaultyRemote<F> {
 }
 
 impl<F: Syncable> FaultyLocal<F> {
+    fn has_inodes(&self) -> bool {
+        self.link.world().machines[self.link.who].has_inodes.get()
+    }
+
+    /// What the computer's file system shows of a file.
+    fn shown(&self, stat: Stat) -> Stat {
+        if self.has_inodes() { stat } else { Stat { id: 0, ..stat } }
+    }
+
     /// An operation that fails has no effect. A crash after it fails the next step.
     fn on_file<T>(
         &mut self,
@@ -273,7 +282,11 @@ impl<F: Syncable> Local for FaultyLocal<F> {
         if !self.link.step() {
             return Err(disk_error());
         }
-        let scan = self.inner.scan(selection, ignore, known)?;
+        let mut scan = self.inner.scan(selection, ignore, known)?;
+        for (_, stat) in &mut scan.files {
+            *stat = self.shown(*stat);
+        }
+        scan.listed.retain(|_, _| self.has_inodes());
         self.link.world().examined.update(|count| count + scan.files.len());
         Ok(scan)
     }
@@ -285,7 +298,9 @@ impl<F: Syncable> Local for FaultyLocal<F> {
 
     fn read(&mut self, path: &str, bytes_max: u64) -> Result<(Stat, Pieces), Failure> {
         // As if the file had changed during the read.
-        if self.link.step() { self.inner.read(path, bytes_max) } else { Err(Failure::Changed) }
+        self.link.step().then_some(()).ok_or(Failure::Changed)?;
+        let (stat, pieces) = self.inner.read(path, bytes_max)?;
+        Ok((self.shown(stat), pieces))
     }
 
     fn read_start(&self, path: &str, bytes: usize) -> Vec<u8> {
@@ -315,7 +330,11 @@ impl<F: Syncable> Local for FaultyLocal<F> {
     }
 
     fn write(&mut self, files: &[FileWrite<'_>]) -> Vec<Result<Stat, Failure>> {
-        files.chunks(1).map(|file| self.on_file(|local| local.write(file).remove(0))).collect()
+        let write = |file| {
+            let stat = self.on_file(|local| local.write(file).remove(0))?;
+            Ok(self.shown(stat))
+        };
+        files.chunks(1).map(write).collect()
     }
 
     fn remove(&mut self, path: &str, digest: Digest) -> Result<(), Failure> {
@@ -331,7 +350,7 @@ impl<F: Syncable> Local for FaultyLocal<F> {
     }
 
     fn folder_id(&self, path: &str) -> Option<u64> {
-        self.inner.folder_id(path)
+        self.inner.folder_id(path).filter(|_| self.has_inodes())
     }
 
     fn remove_folder(&mut self, path: &str) {
@@ -342,6 +361,11 @@ impl<F: Syncable> Local for FaultyLocal<F> {
 
     async fn wait_for_editors(&mut self) {
         self.link.step();
+    }
+
+    fn identify(&self) -> Home {
+        let home = self.inner.identify();
+        if self.has_inodes() { home } else { Home { inodes: 0, ..home } }
     }
 
     fn read_state(&mut self) -> Result<Vec<u8>, SyncError> {

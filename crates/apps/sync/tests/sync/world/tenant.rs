@@ -7,8 +7,8 @@ use bytes::Bytes;
 use ranch_sync::local::Failure;
 use ranch_sync::names::is_inside;
 use ranch_sync::remote::{
-    Attributes, Change, Changes, FolderMove, Identity, LargeWrite, Metadata, Scroll, ScrollWrite,
-    Version,
+    Attributes, Change, ChangeCause, Changes, FolderMove, Identity, LargeWrite, Metadata, Scroll,
+    ScrollWrite, Version,
 };
 use ranch_sync::trees::RemoteFile;
 use ranch_sync::{Checksum, Problem};
@@ -23,7 +23,8 @@ struct Entry {
     contents: Option<Bytes>,
     moved_from: Option<(String, u64)>,
     folder_move: Option<Box<FolderMove>>,
-    reverted_by: Option<String>,
+    cause: Option<ChangeCause>,
+    key_id: String,
     mtime_ms: Option<i64>,
     is_executable: bool,
 }
@@ -47,6 +48,8 @@ pub struct Tenant {
     pub secrets: Vec<Vec<u8>>,
     /// The id of the key with which the next changes are reverts.
     pub reverting_key: Option<String>,
+    /// The id of the key that makes the next changes, unless it is the folders' key.
+    pub acting_key: Option<String>,
     /// False for the changes that a cluster has stored below version 10.
     pub records_folders: bool,
     /// The changes up to this revision are incomplete.
@@ -73,6 +76,7 @@ impl Default for Tenant {
             transferred: 0,
             secrets: Vec::new(),
             reverting_key: None,
+            acting_key: None,
             records_folders: true,
             forgotten: 0,
             log: Vec::new(),
@@ -115,7 +119,11 @@ impl Tenant {
     pub fn assert_public(&self, contents: &[u8]) {
         let has = |secret: &&Vec<u8>| contents.windows(secret.len()).any(|it| it == &secret[..]);
         let leaked = self.secrets.iter().find(has).map(|it| String::from_utf8_lossy(it));
-        assert_eq!(leaked, None, "a secret has reached the ranch");
+        assert!(
+            leaked.is_none(),
+            "the secret {} has reached the ranch",
+            leaked.unwrap_or_default()
+        );
     }
 
     pub fn put(&mut self, path: &str, contents: Option<&[u8]>) -> u64 {
@@ -125,6 +133,7 @@ impl Tenant {
     pub fn put_with(&mut self, path: &str, contents: Option<&[u8]>, attributes: Attributes) -> u64 {
         self.assert_public(contents.unwrap_or_default());
         (self.revision, self.time) = (self.revision + 1, self.time + 1);
+        let key = self.reverting_key.as_ref().or(self.acting_key.as_ref());
         self.log.push(Entry {
             revision: self.revision,
             time: self.time,
@@ -132,7 +141,8 @@ impl Tenant {
             contents: contents.map(Bytes::copy_from_slice),
             moved_from: None,
             folder_move: None,
-            reverted_by: self.reverting_key.clone(),
+            cause: self.reverting_key.as_ref().map(|_| ChangeCause::Restore),
+            key_id: key.unwrap_or(&self.identity.key_id).clone(),
             mtime_ms: attributes.mtime_ms,
             is_executable: attributes.executable.unwrap_or_else(|| self.is_executable(path)),
         });
@@ -217,6 +227,9 @@ impl Tenant {
         self.put_with(to, Some(&contents), attributes);
         self.log.last_mut().unwrap().moved_from = Some((from.to_owned(), revision));
         self.put(from, None);
+        for entry in self.log.iter_mut().rev().take(2) {
+            entry.cause = Some(ChangeCause::Move);
+        }
     }
 
     pub fn would_expose(&self, from: &str, to: &str) -> bool {
@@ -251,10 +264,11 @@ impl Tenant {
             scroll: contents
                 .as_ref()
                 .map(|it| RemoteFile { revision: *revision, size: it.len() as u64 }),
-            is_expiry: contents.is_none() && self.ttl_s.contains_key(path),
-            is_move: entry.moved_from.is_some(),
+            cause: entry.cause.or_else(|| {
+                (contents.is_none() && self.ttl_s.contains_key(path)).then_some(ChangeCause::Expiry)
+            }),
             folder_move: entry.folder_move.clone(),
-            reverted_by: entry.reverted_by.clone(),
+            key_id: entry.key_id.clone(),
             modified: time.to_string(),
             checksum: contents.as_ref().map(|it| Checksum::of(it)),
             is_executable: entry.is_executable,
@@ -265,18 +279,30 @@ impl Tenant {
         })
     }
 
+    /// Includes the versions from before moves, unless the path had another text at their time.
     pub fn history(&self, path: &str) -> Vec<Version> {
-        let (mut paths, mut versions) = (vec![path], Vec::new());
-        for entry in self.log.iter().rev() {
-            if paths.contains(&entry.path.as_str()) {
+        let (mut ends, mut versions) = (BTreeMap::from([(path, u64::MAX)]), Vec::new());
+        for (at, entry) in self.log.iter().enumerate().rev() {
+            if ends.get(entry.path.as_str()).is_none_or(|end| entry.revision > *end) {
+                continue;
+            }
+            if let Some((source, revision)) = &entry.moved_from {
+                ends.entry(source).or_insert(*revision);
+            }
+            let hides = |own: &Entry| {
+                own.contents.is_some()
+                    && entry.moved_from.as_ref().is_none_or(|it| it.1 != own.revision)
+            };
+            let own = || self.log[..at].iter().rfind(|it| it.path == path);
+            if entry.path == path || !own().is_some_and(hides) {
                 versions.push(Version {
                     revision: entry.revision,
                     size: entry.contents.as_ref().map(|contents| contents.len() as u64),
                     modified: entry.time.to_string(),
                     path: Some(entry.path.clone()),
+                    cause: entry.cause,
                     moved_from: entry.moved_from.clone(),
                 });
-                paths.extend(entry.moved_from.as_ref().map(|(path, _)| path.as_str()));
             }
         }
         versions
