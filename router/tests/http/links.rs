@@ -266,6 +266,45 @@ async fn a_scope_limits_the_notes_that_are_read_and_edited() {
 }
 
 #[tokio::test]
+async fn a_note_in_another_encoding_is_named_only_if_it_may_link_to_the_moved_one() {
+    let (_router, client) = Router::with_client(WILL).await;
+    write(&client, [("Hay.md", "."), ("Oats.md", "."), ("Süd.md", ".")]).await;
+    let wide = "\u{feff}[[Hay]]".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let files = [
+        ("Plain.md", b"S\xfcd".to_vec()),
+        ("Hay-link.md", b"S\xfcd [[Hay]]".to_vec()),
+        ("South-link.md", b"[[S\xfcd]]".to_vec()),
+        ("Wide.md", wide),
+    ];
+    for (name, bytes) in files {
+        assert_eq!(
+            client.send(Method::PUT, &format!("/api/v2/files/{name}"), bytes).await.status,
+            200
+        );
+    }
+    for (from, named) in
+        [("Oats", None), ("Hay", Some("Hay-link.md, Wide.md")), ("S%C3%BCd", Some("South-link.md"))]
+    {
+        let path = format!("/api/v2/move?from={from}.md&to={from}2.md&update_links=true");
+        let warning = named.map(|named| format!("could not update all links in {named}"));
+        assert_eq!(ok(&client.post(&path, "").await)["links"]["warning"], json!(warning), "{from}");
+    }
+}
+
+#[tokio::test]
+async fn the_changes_of_a_move_say_how_to_undo_it_with_its_links() {
+    let (_router, client) = filled().await;
+    ok(&client.post(MOVE, "").await);
+    let polled = ok(&client.get("/api/v2/watch?from=4&wait=0").await);
+    let changes = polled["changes"].as_array().unwrap();
+    let at = &changes[0]["undo_at"];
+    assert!(changes.len() == 3 && changes.iter().all(|it| it["undo_at"] == *at), "{polled}");
+    let undo = format!("/api/v2/restore/*?recursive=true&operation=true&at={at}");
+    ok(&client.post(&undo, "").await);
+    assert_eq!(notes(&client).await, map(&BEFORE));
+}
+
+#[tokio::test]
 async fn long_notes_and_folders_move_with_their_links() {
     let (_router, client) = filled().await;
     let long = |link: &str| format!("{link} {} {link}", "hay ".repeat(400_000));

@@ -46,6 +46,11 @@ pub struct Change<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub folder_move: Option<FolderMove>,
+    /// Present for a move. A recursive `restore` to this revision with `operation=true`
+    /// undoes the whole move, with its updated links.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub undo_at: Option<u64>,
     /// The id of the key that made the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

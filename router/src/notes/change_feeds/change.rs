@@ -53,6 +53,9 @@ impl SharedChange {
         let cause = ChangeCause::of(&change);
         let hash = version_info::printed_hash(&change.hash);
         let attributes = version_info::attributes(&change);
+        // Of all operations, only a move writes without a cause: it updates links.
+        let may_be_move = cause.map_or(!is_deletion, |cause| cause == ChangeCause::Move);
+        let of_move = change.details.as_ref().filter(|_| may_be_move);
         let data = changes::Change {
             revision: change.revision,
             op: if is_deletion { ChangeOp::Delete } else { ChangeOp::Write },
@@ -62,6 +65,7 @@ impl SharedChange {
             modified: date::rfc3339(change.modified_ms),
             cause,
             folder_move: change.folder_move().map(Into::into),
+            undo_at: of_move.and_then(|details| details.operation.checked_sub(1)),
             media_type: change.media_type().map(Into::into),
             hash: hash.clone(),
             mtime_ms: attributes.mtime_ms,

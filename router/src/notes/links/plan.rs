@@ -49,8 +49,10 @@ pub(super) struct Plan {
     totals: [usize; 3],
     /// The notes that have changed after they got an edit.
     pub contended: BTreeSet<Bytes>,
-    /// The notes that are too large or complex, or are no valid texts.
+    /// The notes that are too large or complex, or are files and may need an edit.
     pub skipped: BTreeSet<Bytes>,
+    /// Whether a moved scroll has a path whose bytes depend on the encoding.
+    moves_non_ascii: bool,
     /// The notes that may still name an old place after their edits.
     incomplete: BTreeSet<Bytes>,
     names_bytes: u64,
@@ -70,6 +72,7 @@ impl Plan {
             totals: [0; 3],
             contended: BTreeSet::new(),
             skipped: BTreeSet::new(),
+            moves_non_ascii: false,
             incomplete: BTreeSet::new(),
             names_bytes: 0,
             memory,
@@ -101,7 +104,9 @@ impl Plan {
     pub fn record(&mut self, entry: &Entry, reads: bool) -> Result<Impact, ApiError> {
         let (at, key) = (decode(&entry.coordinate)?, Bytes::copy_from_slice(&entry.coordinate));
         let has_key = keys::of_address(&at).iter().any(|it| self.known_keys.contains(it));
-        let is_needed = has_key || self.names.target(&at).is_some();
+        let is_moved = self.names.target(&at).is_some();
+        self.moves_non_ascii |= is_moved && !at.name().is_ascii();
+        let is_needed = has_key || is_moved;
         let impact =
             if is_needed { self.names.set(&at, entry.length.is_some()) } else { Impact::None };
         if !reads {
@@ -113,8 +118,6 @@ impl Plan {
         self.unread.remove(&key);
         let format = if entry.is_file { Format::of_file(&at) } else { Format::of(&at) };
         if let Some(length) = entry.length.filter(|length| *length > 0 && format.is_some()) {
-            // A note that is no valid text is skipped like one that is too large.
-            let length = if entry.is_file { NOTE_BYTES_MAX + 1 } else { length };
             self.notes.insert(key.clone(), length);
             self.unread.insert(key, length);
         }
@@ -143,7 +146,10 @@ impl Plan {
     /// The notes that must be parsed, and the memory for the most complex one.
     pub fn measure(&mut self, mut notes: Vec<Scroll>) -> (Vec<Scroll>, u64) {
         let mut most = 0;
-        notes.retain(|note| {
+        notes.retain_mut(|note| {
+            if note.is_file() {
+                note.text = note.text.as_deref().map(legible);
+            }
             let (text, format) = (text_of(note), decode(&note.coordinate).ok());
             let Some(format) = format.as_ref().and_then(Format::of) else { return false };
             if note.text.is_some() && !format.may_have_links(text) {
@@ -172,6 +178,11 @@ impl Plan {
     /// Adds the edit of a note, if it needs one.
     pub fn add(&mut self, note: &Scroll) -> Result<(), ApiError> {
         let (at, text) = (decode(&note.coordinate)?, text_of(note));
+        if note.is_file() {
+            let may_need_edit = self.may_concern(&at, text);
+            self.skipped.extend(may_need_edit.then(|| note.coordinate.clone()));
+            return Ok(());
+        }
         let rewrite = self.names.rewrite(&at, text).map_err(|error| match error {
             RewriteError::TooLong { .. } => too_large(),
             RewriteError::Unwritable { .. } => refused(&error.to_string()),
@@ -198,6 +209,15 @@ impl Plan {
         Ok(())
     }
 
+    /// Whether the move may break a link of a file, given its [`legible`] text.
+    fn may_concern(&self, at: &Coordinate, text: &str) -> bool {
+        let is_garbled = |it: char| it == char::REPLACEMENT_CHARACTER || it.is_control();
+        let links = Format::of(at).filter(|_| self.moves_non_ascii).map(|it| it.find(text));
+        let rewrite = self.names.rewrite(at, text);
+        links.iter().flatten().any(|link| link.path.contains(is_garbled))
+            || !rewrite.is_ok_and(|it| it.changes.is_empty() && !it.is_incomplete)
+    }
+
     /// The addresses after the move of the texts that the user should check: those with an
     /// incomplete edit, and the skipped ones of the vault.
     pub fn unfinished(&self) -> BTreeSet<String> {
@@ -213,8 +233,13 @@ fn sizes((edit, shown): &(TextEdit, Vec<LinkChange>)) -> [usize; 3] {
     [edit.encoded_len(), edit.length as usize, shown.len()]
 }
 
-/// Empty for a file, whose links are never changed.
+/// A file in an unknown encoding as UTF-8, in which at least its ASCII characters are right.
+/// UTF-16 pads them with zeros.
+fn legible(bytes: &[u8]) -> Bytes {
+    String::from_utf8_lossy(bytes).replace('\0', "").into()
+}
+
+/// Empty for bytes that are not UTF-8.
 pub(super) fn text_of(note: &Scroll) -> &str {
-    let text = note.text.as_ref().filter(|_| !note.is_file());
-    text.and_then(|text| str::from_utf8(text).ok()).unwrap_or_default()
+    note.text.as_ref().and_then(|text| str::from_utf8(text).ok()).unwrap_or_default()
 }
