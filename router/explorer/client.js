@@ -15,6 +15,8 @@ const ANSWER_MS_MAX = 30_000;
 const UNATTENDED_MS_MAX = 30_000;
 /** The longest pause before a change is repeated, in seconds. */
 const PAUSE_S_MAX = 5;
+/** Time for which a read waits for its turn under the tenant's rate limit, in milliseconds. */
+const RATE_LIMITED_MS_MAX = 30_000;
 /** Time for which the server surely remembers an idempotency key, in milliseconds. */
 const REPEAT_MS_MAX = 540_000;
 
@@ -94,6 +96,8 @@ export class Client {
 	#root = this;
 	/** @type {Job | undefined} */
 	#job;
+	/** @type {Promise<unknown> | undefined} */
+	#hold;
 
 	/** The tenant an administrator looks at; '' for the key's own. */
 	tenant = '';
@@ -105,6 +109,9 @@ export class Client {
 	keys = 0;
 	/** Asks the user for a key and calls `use`. @type {(reason: string) => Promise<void>} */
 	askKey = async () => {};
+
+	/** Gets the revision of each change. @type {(tenant: string, revision: number) => void} */
+	changed = () => {};
 
 	/** Gets each key that the server has accepted. @type {(login: Login) => unknown} */
 	accepted = login => this.adopt(login);
@@ -127,6 +134,11 @@ export class Client {
 		client.#root = this.#root;
 		client.#job = job;
 		return client;
+	}
+
+	/** Delays the later requests of panels. Jobs go ahead. @param {Promise<unknown>} until */
+	holdReads(until) {
+		this.#hold = until;
 	}
 
 	/** Changes whenever the same request may mean another tenant. */
@@ -173,9 +185,6 @@ export class Client {
 				url.searchParams.set(name, String(value));
 			}
 		}
-		if (this.tenant && !('tenant' in params) && !path.startsWith('admin/')) {
-			url.searchParams.set('tenant', this.tenant);
-		}
 		// The commit verifies the parts of an upload.
 		if (body ? !path.startsWith('uploads/') : path.startsWith('read/'))
 			headers = {
@@ -210,7 +219,22 @@ export class Client {
 	 */
 	async request(path, options = {}) {
 		const signals = [options.signal ?? [], this.#job?.signal ?? []].flat();
-		return this.#request(path, {...options, signal: AbortSignal.any(signals)});
+		const signal = AbortSignal.any(signals);
+		// The page may turn to another tenant during a wait.
+		const params = path.startsWith('admin/')
+			? options.params
+			: {tenant: this.tenant, ...options.params};
+		if (this.#hold && !path.startsWith('admin/')) await this.#hold;
+		for (const end = Date.now() + RATE_LIMITED_MS_MAX; ;) {
+			try {
+				return await this.#request(path, {...options, params, signal});
+			} catch (error) {
+				// Starting over would never get a view with several requests past a low limit.
+				const isLimited = error instanceof Refusal && error.code === 'rate-limited';
+				if (!isLimited || error.retryAfter > PAUSE_S_MAX || Date.now() > end) throw error;
+				await pause((error.retryAfter || 1) + Math.random() / 4, signal);
+			}
+		}
 	}
 
 	/**
@@ -278,6 +302,8 @@ export class Client {
 		try {
 			for (;;) {
 				const {isRunning, result} = await this.#insist(path, request, attempts);
+				if (result.revision && !request.params?.dry_run && !path.startsWith('admin/'))
+					this.#root.changed(String(request.params?.tenant ?? ''), result.revision);
 				if (!isRunning || !job) {
 					job?.settled(attempts, !request.params?.dry_run);
 					return result;

@@ -70,8 +70,8 @@ export class Contents {
 	#shown = new Map();
 	/** @type {Map<string, Promise<Level>>} */
 	#loading = new Map();
-	/** Scrolls that changed since their groups were counted. @type {Set<string>} */
-	#changed = new Set();
+	/** The groups that have changed since they were counted, by level. @type {Map<string, Set<string>>} */
+	#stale = new Map();
 	/** First lines by address. @type {Map<string, string>} */
 	titles = new Map();
 
@@ -142,35 +142,38 @@ export class Contents {
 
 	/** Notes that a scroll was written or deleted. @param {string} address */
 	change(address) {
-		this.#changed.add(address);
 		this.titles.delete(address);
+		const trail = [...ancestors(address), address];
+		for (const [i, prefix] of trail.slice(0, -1).entries())
+			this.#outdate(prefix, trail[i + 1] ?? '');
 	}
 
-	get hasChanged() {
-		return this.#changed.size > 0;
+	/** @param {string} prefix @param {string} group */
+	#outdate(prefix, group) {
+		const groups = this.#stale.get(prefix) ?? new Set();
+		const isKnown = this.#loading.has(prefix) || this.#shown.has(prefix);
+		if (isKnown && groups.size <= RECOUNTS_MAX) this.#stale.set(prefix, groups.add(group));
 	}
 
 	/** Counts the groups again that list changed scrolls, and nothing else: phexts can be large. */
 	async refresh() {
-		/** Groups to count, by level. @type {Map<string, Set<string>>} */
-		const stale = new Map();
-		for (const address of this.#changed) {
-			const trail = [...ancestors(address).slice(1), address];
-			for (const [i, prefix] of ancestors(address).entries()) {
-				if (!this.#loading.has(prefix)) continue;
-				stale.set(prefix, (stale.get(prefix) ?? new Set()).add(trail[i] ?? ''));
-			}
-		}
-		this.#changed.clear();
-		for (const [prefix, groups] of stale) {
-			if (groups.size > RECOUNTS_MAX) {
+		const updates = [...this.#stale].map(async ([prefix, groups]) => {
+			try {
+				// A page that is under way may be older than the changes.
+				await (await this.level(prefix)).all;
+				if (groups.size <= RECOUNTS_MAX)
+					return await Promise.all([...groups].map(group => this.#recount(prefix, group)));
 				this.#loading.delete(prefix);
 				await this.level(prefix);
-			} else {
-				await Promise.all([...groups].map(group => this.#recount(prefix, group)));
+			} catch (error) {
+				for (const group of groups) this.#outdate(prefix, group);
+				throw error;
 			}
-		}
+		});
+		this.#stale.clear();
+		const ended = await Promise.allSettled(updates);
 		this.grown();
+		for (const update of ended) if (update.status === 'rejected') throw update.reason;
 	}
 
 	/**
@@ -225,6 +228,24 @@ export class Contents {
 		const path = `list${prefix && `/${encode(selector(prefix))}`}`;
 		const {results} = await this.#client.json(path, {params: {p: this.p, limit: 1}});
 		return results[0]?.coordinate ?? null;
+	}
+
+	/**
+	 * The note or folder that the page shows under a name, at which there never was a scroll. The
+	 * page omits `.md`, and puts the phext before a path.
+	 * @param {string} name
+	 * @returns {Promise<string | undefined>}
+	 */
+	async shownAs(name) {
+		const path = name.replace(/\s*\/\s*/g, '/');
+		const paths = [path, ...(path.startsWith(`${this.p}/`) ? [path.slice(this.p.length + 1)] : [])];
+		const meant = paths.flatMap(it => [it, `${it}.md`, `${it}/`]).filter(it => it !== name);
+		const firsts = await Promise.all(meant.map(it => this.first(it).catch(() => null)));
+		const found = meant.find((it, i) => (it.endsWith('/') ? firsts[i] : firsts[i] === it));
+		if (!found) return undefined;
+		const params = {p: this.p, limit: 1};
+		const {results} = await this.#client.json(`history/${encode(name)}`, {params});
+		return results.length ? undefined : found;
 	}
 
 	/**
@@ -316,7 +337,8 @@ export class Contents {
 		});
 		for (const [i, {group}] of wanted.entries()) {
 			const line = (results[i]?.text ?? '').split('\n').find((/** @type {string} */ l) => l.trim());
-			this.titles.set(group, (line ?? '').trim().slice(0, 120));
+			// Without the entry, the scroll has changed in the meantime.
+			if (this.titles.has(group)) this.titles.set(group, (line ?? '').trim().slice(0, 120));
 		}
 		this.grown();
 	}

@@ -1,11 +1,11 @@
 // Lists the deleted notes of a folder, and brings them back. Notes that were deleted together, such
-// as a folder's, come back with one action.
+// as a folder's, come back with one action. The list follows the state while it is open.
 
 import {perform} from './action.js';
 import {ancestors, encode, selector} from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
-import {button, bytes, count, h, note, plural, replace, time} from './dom.js';
+import {button, bytes, count, h, note, plural, replace, time, update} from './dom.js';
 
 /** Entries in one response, and in all. */
 const [PAGE, LISTED_MAX] = [10_000, 100_000];
@@ -78,72 +78,104 @@ async function restore(files, notes, job) {
 }
 
 /**
+ * The deleted notes of a folder, and whether there are more.
+ * @param {Client} client
+ * @param {string} p
+ * @param {string} folder
+ */
+async function listed(client, p, folder) {
+	/** @type {Deleted[]} */
+	let notes = [];
+	let after = '';
+	do {
+		const params = {p, deleted: true, limit: PAGE, after};
+		const {results, next} = await client.json(`list/${encode(selector(folder))}`, {params});
+		notes = notes.concat(results.filter((/** @type {Deleted} */ {cause}) => cause !== 'move'));
+		after = next;
+	} while (after && notes.length < LISTED_MAX);
+	return {notes, isCut: Boolean(after)};
+}
+
+/**
  * @param {App} app
  * @param {string} p
  * @param {string} folder
  * @param {Files | null} files null if the key can only read
+ * @param {string} [text]
  */
-export function showDeleted(app, p, folder, files) {
-	const list = h('ul', {class: 'rows'});
+export function showDeleted(app, p, folder, files, text) {
+	const status = h('p', {role: 'status', tabindex: -1});
+	const element = h('div');
+	let [found, shownMax, turn] = [{notes: /** @type {Deleted[]} */ ([]), isCut: false}, ROWS, 0];
+	/** The notes that are being restored. @type {Set<string>} */
+	const busy = new Set();
+	/** @type {(name: string, notes: Deleted[]) => Promise<void>} */
+	const bringBack = async (name, notes) => {
+		const free = notes.filter(({coordinate}) => !busy.has(coordinate));
+		if (!files || !free.length) return;
+		const work = async (/** @type {Job} */ job) => {
+			const result = await restore(files, free, job);
+			await app.state.settle();
+			replace(status, result);
+			// The button is gone.
+			if (!dialog.contains(document.activeElement)) status.focus();
+			// This also ends the message that offers to undo the deletion.
+			app.say(dialog.open ? '' : result);
+		};
+		for (const {coordinate} of free) busy.add(coordinate);
+		await perform(name, work, {into: status});
+		for (const {coordinate} of free) busy.delete(coordinate);
+	};
 	/** @type {(title: HTMLElement, size: string, notes: Deleted[]) => HTMLElement} */
 	const row = (title, size, notes) => {
 		const facts = h('span', {}, `${size}, deleted `, time(notes[0]?.modified ?? ''));
-		const status = h('span', {role: 'status'});
 		const name = `Restore ${notes.length > 1 ? `all ${size} in ` : ''}${title.textContent}`;
-		let isRunning = false;
-		const work = async (/** @type {Job} */ job) => {
-			const result = files && (await restore(files, notes, job));
-			replace(facts, result);
-			// This also ends the message that offers to undo the deletion.
-			app.say((!list.isConnected && result) || '');
-		};
-		const click = async () => {
-			if (isRunning) return;
-			isRunning = true;
-			await perform(name, work, {into: status});
-			isRunning = false;
-		};
-		const action = button(notes.length > 1 ? 'Restore all' : 'Restore', click, {
-			'aria-label': name
-		});
-		return h('li', {}, title, facts, status, files && action);
-	};
-	/** @param {Deleted[]} notes */
-	const add = notes => {
-		for (const entry of notes.slice(0, ROWS)) {
-			const href = app.href(p, entry.coordinate, {at: String(entry.revision)});
-			const click = () => list.closest('dialog')?.close();
-			list.append(
-				row(h('a', {href, dir: 'auto', click}, entry.coordinate), bytes(entry.size), [entry])
-			);
-		}
-		const more = button('More', () => {
-			more.parentElement?.remove();
-			add(notes.slice(ROWS));
-		});
-		if (notes.length > ROWS) list.append(h('li', {}, more));
-	};
-	ask({
-		title: `Deleted notes in ${folder || p}`,
-		preview: async (_values, _isCurrent, job) => {
-			const client = app.client.within(job);
-			/** @type {Deleted[]} */
-			let notes = [];
-			let after = '';
-			do {
-				const params = {p, deleted: true, limit: PAGE, after};
-				const {results, next} = await client.json(`list/${encode(selector(folder))}`, {params});
-				notes = notes.concat(results.filter((/** @type {Deleted} */ {cause}) => cause !== 'move'));
-				after = next;
-			} while (after && notes.length < LISTED_MAX);
-			if (!notes.length) return note('The history has no deleted notes here.');
-			for (const group of deletions(notes).slice(0, ROWS)) {
-				const title = h('b', {dir: 'auto'}, commonFolder(group) || p);
-				list.append(row(title, plural(group.length, 'note'), group));
+		const action = button(
+			notes.length > 1 ? 'Restore all' : 'Restore',
+			() => bringBack(name, notes),
+			{
+				'aria-label': name,
+				'data-key': notes.reduce((sum, {revision}) => sum + revision, 0)
 			}
-			add(notes);
-			const rest = `These are the first ${count(notes.length)}. Open a folder’s list for the others.`;
-			return h('div', {}, list, after ? h('p', {}, rest) : null);
-		}
+		);
+		return h('li', {}, title, facts, files && action);
+	};
+	const draw = () => {
+		const {notes, isCut} = found;
+		if (!notes.length) return update(element, note('The history has no deleted notes here.'));
+		const groups = deletions(notes)
+			.slice(0, ROWS)
+			.map(all =>
+				row(h('b', {dir: 'auto'}, commonFolder(all) || p), plural(all.length, 'note'), all)
+			);
+		const rows = notes.slice(0, shownMax).map(entry => {
+			const href = app.href(p, entry.coordinate, {at: String(entry.revision)});
+			const title = h('a', {href, dir: 'auto', click: () => dialog.close()}, entry.coordinate);
+			return row(title, bytes(entry.size), [entry]);
+		});
+		const showMore = () => {
+			shownMax += ROWS;
+			draw();
+		};
+		const more =
+			notes.length > shownMax && h('li', {}, button('More', showMore, {'data-key': 'more'}));
+		const rest = `These are the first ${count(notes.length)}. Open a folder’s list for the others.`;
+		update(element, h('ul', {class: 'rows'}, ...groups, ...rows, more), isCut && h('p', {}, rest));
+	};
+	/** @param {Client} client */
+	const load = async client => {
+		turn += 1;
+		const [own, now] = [turn, await listed(client, p, folder)];
+		if (own === turn) found = now;
+		if (own === turn) draw();
+		return null;
+	};
+	const dialog = ask({
+		title: `Deleted notes in ${folder || p}`,
+		text,
+		fields: [element, status],
+		preview: (_values, _isCurrent, job) => load(app.client.within(job))
 	});
+	const concerns = (/** @type {Change} */ change) => change.p === p;
+	dialog.addEventListener('close', app.state.follow({concerns, refresh: () => load(app.client)}));
 }

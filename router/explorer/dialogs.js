@@ -1,4 +1,4 @@
-// The dialogs: the key, forms that ask before an action, "go to", and the keyboard help.
+// The dialogs: the key, forms that ask before an action, and "go to".
 
 import {Job} from './action.js';
 import {numbers, show} from './address.js';
@@ -104,7 +104,7 @@ let fieldCount = 0;
 
 /** @param {Field} field */
 export function field({name, label, type = 'text', value, required, hint, ...more}) {
-	const {options, suggestions, isReadOnly} = more;
+	const {options, suggestions, isReadOnly, isHidden, isWhole} = more;
 	fieldCount += 1;
 	const id = `field${fieldCount}`;
 	const choices = Object.entries(options ?? suggestions ?? {}).map(([choice, text]) =>
@@ -120,10 +120,10 @@ export function field({name, label, type = 'text', value, required, hint, ...mor
 		autocomplete: 'off',
 		spellcheck: 'false'
 	};
-	const range = type === 'number' && {min: 0, step: 'any'};
+	const range = type === 'number' && {step: 'any', 'data-whole': isWhole};
 	return h(
 		'div',
-		{class: type === 'checkbox' ? 'field checkbox' : 'field'},
+		{class: type === 'checkbox' ? 'field checkbox' : 'field', hidden: isHidden},
 		h('label', {for: id}, label),
 		options ? h('select', common, ...choices) : h('input', {...common, ...props, ...range}),
 		suggestions && h('datalist', {id: `${id}-list`}, ...choices),
@@ -132,21 +132,47 @@ export function field({name, label, type = 'text', value, required, hint, ...mor
 }
 
 /**
- * Words an error for a form, and puts the focus into the field at fault.
+ * Words an error for a form, and puts the focus into the field at fault, or the one that helps.
  * @param {HTMLFormElement} form
  * @param {Refusal} error
  */
 function blame(form, {field: name, message}) {
 	const input = name && form.elements.namedItem(name);
 	if (!(input instanceof HTMLInputElement)) return message;
+	input.parentElement?.removeAttribute('hidden');
 	input.focus();
 	const label = input.labels?.[0]?.textContent;
+	if (input.type === 'checkbox' && !input.checked) return `${message} To go on, tick “${label}”.`;
 	return message.replace(/^\w+(?= must )/, word => (word.toLowerCase() === name && label) || word);
 }
 
+/** Refuses a number that the server could not even read, and so not name. @param {HTMLFormElement} form */
+function checkNumbers(form) {
+	for (const {type, name, valueAsNumber: n, dataset} of form.querySelectorAll('input')) {
+		if (type !== 'number' || Number.isNaN(n)) continue;
+		const rule =
+			(n < 0 && 'not be negative') ||
+			(n > Number.MAX_SAFE_INTEGER && 'be smaller') ||
+			('whole' in dataset && !Number.isInteger(n) && 'be a whole number');
+		if (rule) throw new Refusal(400, `${name} must ${rule}.`, {field: name});
+	}
+}
+
+/** A preview that shows why there is nothing to do. Its dialog offers no action. */
+export class Futile {
+	/** @param {string} text @param {...Child} more */
+	constructor(text, ...more) {
+		this.element = h('div', {}, h('p', {}, text), ...more);
+	}
+}
+
+/** The statuses of a change whose preview no longer holds. */
+const OUTDATED = [409, 410, 412];
+const RENEWED = ' The dialog is up to date now. Confirm again to go on.';
+
 /**
  * A dialog that stays open, with what the user has typed, until its action has succeeded. Closing
- * it cancels the action.
+ * it cancels the action. If the action fails because its preview is outdated, it gets a new one.
  * @param {Question} question
  */
 export function ask(question) {
@@ -154,8 +180,8 @@ export function ask(question) {
 	const status = h('p', {role: 'alert'});
 	const shown = h('div', {class: 'preview', 'aria-live': 'polite'});
 	const submit = h('button', {class: isDangerous || confirm ? 'danger' : 'primary'}, action);
-	const cancel = button(action ? 'Cancel' : 'Close', () => dialog.close());
-	const label = `This cannot be undone. Type ${confirm} to confirm`;
+	const cancel = button(question.dismissal ?? (action ? 'Cancel' : 'Close'), () => dialog.close());
+	const label = `Type ${confirm} to confirm`;
 	const inputs = [...(confirm ? [{name: 'confirm', label, required: true}] : []), ...fields];
 	const form = h(
 		'form',
@@ -175,7 +201,8 @@ export function ask(question) {
 	/** The preview or the action that is under way. @type {Job | undefined} */
 	let job;
 	let [isReady, isRunning] = [!preview, false];
-	const refresh = async (/** @type {number} */ delay) => {
+	/** @param {number} delay @param {string} [why] the last preview has become outdated */
+	const refresh = async (delay, why) => {
 		if (!preview || isRunning) return;
 		job?.cancel();
 		const own = new Job(title, status, error => {
@@ -197,26 +224,42 @@ export function ask(question) {
 				: null;
 		});
 		if (!isCurrent()) return;
-		replace(shown, done?.result ?? null);
-		isReady = Boolean(done);
-		submit.ariaDisabled = done ? null : 'true';
+		const result = done?.result ?? null;
+		replace(shown, result instanceof Futile ? result.element : result);
+		submit.hidden = result instanceof Futile;
+		isReady = Boolean(done) && !submit.hidden;
+		submit.ariaDisabled = isReady ? null : 'true';
+		if (!dialog.contains(document.activeElement)) cancel.focus();
+		if (!done || !why) return;
+		status.classList.add('bad');
+		replace(status, why, isReady && RENEWED);
 	};
-	if (fields.length) form.oninput = () => refresh(TYPING_MS);
+	form.oninput = () => {
+		// The error was about the earlier input.
+		if (isReady && !isRunning) replace(status);
+		if (fields.length) refresh(TYPING_MS);
+	};
 	form.onsubmit = async event => {
 		event.preventDefault();
 		if (!run || !isReady || isRunning) return;
 		isRunning = true;
 		submit.ariaDisabled = 'true';
-		job = new Job(title, status, error => errors?.[error.code] ?? blame(form, error));
+		let outdated = '';
+		job = new Job(title, status, error => {
+			const message = errors?.[error.code] ?? blame(form, error);
+			if (OUTDATED.includes(error.status)) outdated = message;
+			return message;
+		});
 		job.progress('Working …');
 		cancel.scrollIntoView({block: 'nearest'});
 		const done = await job.run(own => {
+			checkNumbers(form);
 			if (!confirm || values().confirm === confirm) return run(values(), own);
 			throw new Refusal(400, `The name is not ${confirm}.`, {field: 'confirm'});
 		});
 		isRunning = false;
 		submit.ariaDisabled = null;
-		if (!done) return;
+		if (!done) return outdated && dialog.open && refresh(0, outdated);
 		const next = () => typeof done.result === 'function' && done.result();
 		if (!dialog.isConnected) return next();
 		dialog.addEventListener('close', next);
@@ -226,6 +269,7 @@ export function ask(question) {
 	open(dialog);
 	form.querySelector('input')?.select();
 	refresh(0);
+	return dialog;
 }
 
 /**
@@ -235,7 +279,7 @@ export function ask(question) {
  */
 export function goTo(p, go) {
 	const hint = p
-		? 'A coordinate such as 7.11.13/3.8.5/1.12.1 or 7.11.13, or a path such as notes/todo.'
+		? 'A coordinate such as 7.11.13/3.8.5/1.12.1 or 7.11.13, or a path such as Farm/Home.'
 		: 'The name of a phext. A new name begins a new phext.';
 	ask({
 		title: p ? `Go to a scroll of ${p}` : 'Open or begin a phext',
@@ -246,53 +290,10 @@ export function goTo(p, go) {
 			const [name = '', ...rest] = text.split('/');
 			if (!p && /\\|\.\./.test(name))
 				throw new Refusal(400, 'A phext’s name cannot contain \\ or two dots in a row.');
-			if (!p) return () => go(name, rest.join('/'));
+			if (!p) return () => go(name.trim(), rest.join('/').trim());
 			const all = numbers(text);
 			if (all || !/^[\d\s./;]+$/.test(text)) return () => go(p, all ? show(all) : text);
 			throw new Refusal(400, 'A coordinate has three, six or nine numbers from 1.');
 		}
 	});
-}
-
-const KEYS = [
-	['1 … 9', 'Choose a dimension, from library to scroll'],
-	['h  l', 'Back and on along that dimension'],
-	['k  j', 'Previous and next scroll'],
-	['g', 'Go to a coordinate or path'],
-	['v', 'Open or close the 3D view'],
-	['/', 'Open a note by its name, or search (also Ctrl+K)'],
-	['n', 'New note'],
-	['e  s', 'Edit; switch between Markdown and its source'],
-	['F2  m  Del', 'Rename, move, delete'],
-	['.', 'All actions for the note, or for the row in the contents'],
-	['b', 'Show or hide the contents'],
-	['Ctrl Enter', 'Save'],
-	['Esc', 'Leave the editor, the search or a dialog'],
-	['[  ]', 'Back and forward through what you visited'],
-	['0', 'The origin, 1.1.1/1.1.1/1.1.1'],
-	['?', 'This help']
-];
-
-export function help() {
-	const rows = KEYS.map(([keys = '', meaning = '']) => {
-		const parts = keys.split(/ {1,2}/).map(key => (key === '…' ? '…' : h('kbd', {}, key)));
-		return h(
-			'tr',
-			{},
-			h('th', {scope: 'row'}, ...parts.flatMap(part => [part, ' '])),
-			h('td', {}, meaning)
-		);
-	});
-	const done = h('button', {class: 'primary', autofocus: true}, 'Close');
-	const text =
-		'In the cubes, the wheel or a swipe turns the floors, and a click opens a cell. In the contents and the 3D view, the arrow keys move and Enter opens. In 3D, Shift and the arrow keys rotate, and Esc zooms out.';
-	const dialog = h(
-		'dialog',
-		{'aria-labelledby': 'help-title', class: 'help'},
-		h('h2', {id: 'help-title'}, 'Keys'),
-		h('table', {}, h('tbody', {}, ...rows)),
-		h('p', {class: 'hint'}, text),
-		h('form', {method: 'dialog', class: 'bar'}, done)
-	);
-	open(dialog);
 }

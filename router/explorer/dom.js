@@ -218,14 +218,15 @@ export const count = n => COUNT.format(n);
  */
 export const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
 
-/** @param {number} n */
-export function bytes(n) {
-	if (n < 1000) return `${Math.round(n)} B`;
-	const units = ['kB', 'MB', 'GB', 'TB'];
-	let value = n / 1000;
+/** @param {number} n @param {boolean} [isBinary] for a size beside a quota, which is in MiB */
+export function bytes(n, isBinary) {
+	const step = isBinary ? 1024 : 1000;
+	if (n < step) return `${Math.round(n)} B`;
+	const units = isBinary ? ['KiB', 'MiB', 'GiB', 'TiB'] : ['kB', 'MB', 'GB', 'TB'];
+	let value = n / step;
 	let unit = 0;
-	while (value >= 999.5 && unit < units.length - 1) {
-		value /= 1000;
+	while (value >= step - 0.5 && unit < units.length - 1) {
+		value /= step;
 		unit += 1;
 	}
 	return `${value < 9.95 ? value.toFixed(1) : Math.round(value)} ${units[unit]}`;

@@ -1,5 +1,6 @@
 // The texts that are not saved. Each belongs to one owner and one note. The page has editors for
 // its own owner's texts, and only keeps the others until their owner signs in again in this tab.
+// An editor without changes holds no such text, and lives only while it is on the screen.
 
 import {ask} from './dialogs.js';
 import {button, copyButton, h, plural, replace} from './dom.js';
@@ -21,9 +22,14 @@ export class Drafts {
 	/** Called when an editor has closed, or has moved to another note. @type {(from: NoteAddress, to?: NoteAddress) => void} */
 	left = () => {};
 
-	/** @param {() => App} app */
-	constructor(app) {
+	/** @param {() => App} app @param {State} state */
+	constructor(app, state) {
 		this.#app = app;
+		const own = () => [...this.#editors].filter(({draft}) => draft.tenant === app().client.tenant);
+		state.follow({
+			concerns: change => own().filter(editor => editor.outdate(change)).length > 0,
+			refresh: () => Promise.all(own().map(editor => editor.catchUp()))
+		});
 		const click = (/** @type {Event} */ event) => {
 			if (this.unsaved.length === 1 && !this.unsaved[0]?.element.isConnected) return;
 			event.preventDefault();
@@ -50,7 +56,9 @@ export class Drafts {
 		this.owner = owner;
 		this.others = this.others.filter(kept => {
 			if (!isSameOwner(kept.owner ?? owner, owner) || this.of(kept.draft)) return true;
-			this.open(kept.draft).area.value = kept.text;
+			const editor = this.open(kept.draft);
+			editor.area.value = kept.text;
+			editor.outdate({p: kept.draft.p, coordinate: kept.draft.address, revision: Infinity});
 			return false;
 		});
 		this.changed();
@@ -66,6 +74,14 @@ export class Drafts {
 		const editor = new Editor(this.#app(), draft);
 		this.#editors.add(editor);
 		return editor;
+	}
+
+	/** Closes the editors that have nothing to keep. @param {NoteAddress} [shown] the one that stays */
+	closeIdle(shown) {
+		for (const editor of this.#editors) {
+			const stays = shown && isSameNote(editor.draft, shown) && editor.element.isConnected;
+			if (editor.isIdle && !stays) this.#editors.delete(editor);
+		}
 	}
 
 	/** @param {Editor} editor */

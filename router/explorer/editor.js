@@ -1,6 +1,7 @@
 // Edits one scroll. The typed text stays in the editor until it is stored or discarded, even while
 // the reader looks at other scrolls. A save names the revision that was edited. If others were
-// faster, it follows their move, and the router merges the text with their edits.
+// faster, it follows their move, and the router merges the text with their edits. A text also
+// follows a move as soon as the state has it, so that it never hides the next note of that name.
 
 import {perform} from './action.js';
 import {button, copyButton, h, replace} from './dom.js';
@@ -18,14 +19,16 @@ export class Editor {
 	#job;
 	#saveAgain = false;
 	#isClosed = false;
-	#lineBreak;
+	#hasReturns = false;
+	/** Whether the note has a change that the editor has not looked at. */
+	#isOutdated = false;
+	/** The address at which the edit began, if the note has moved since. */
+	#movedFrom = '';
 
 	/** @param {App} app @param {Draft} draft */
 	constructor(app, draft) {
 		this.#app = app;
 		this.draft = draft;
-		// A text area turns every line break into "\n".
-		this.#lineBreak = /\r\n/.test(draft.base) && !/(^|[^\r])\n/.test(draft.base) ? '\r\n' : '\n';
 		this.area = h('textarea', {
 			'aria-label': `Text of ${draft.address}`,
 			spellcheck: 'false',
@@ -35,8 +38,7 @@ export class Editor {
 			paste: event => this.#attach(event, event.clipboardData),
 			drop: event => this.#attach(event, event.dataTransfer)
 		});
-		this.area.value = draft.base;
-		this.area.setSelectionRange(0, 0);
+		this.#showBase(0);
 		this.status = h('p', {role: 'status'});
 		this.progress = h('p', {role: 'status'});
 		this.conflict = h('section', {class: 'conflict', 'aria-label': 'Conflict', hidden: true});
@@ -47,14 +49,63 @@ export class Editor {
 		this.element = h('div', {class: 'editor'}, bar, this.conflict, this.area);
 	}
 
+	/** @param {number} caret */
+	#showBase(caret) {
+		const {base} = this.draft;
+		// A text area turns every line break into "\n".
+		this.#hasReturns = /\r\n/.test(base) && !/(^|[^\r])\n/.test(base);
+		this.area.value = base;
+		this.area.setSelectionRange(caret, caret);
+	}
+
 	get text() {
 		const {value} = this.area;
-		return this.#lineBreak === '\n' ? value : value.replaceAll('\n', this.#lineBreak);
+		return this.#hasReturns ? value.replaceAll('\n', '\r\n') : value;
 	}
 
 	get isChanged() {
 		// Compared as the text area holds it: opening an editor is no change.
 		return this.area.value !== this.draft.base.replace(/\r\n?/g, '\n');
+	}
+
+	/** Whether closing it would lose nothing. */
+	get isIdle() {
+		return !this.isChanged && !this.#job && this.conflict.hidden;
+	}
+
+	/** Notes a change. Returns whether it is a later one of this note. @param {Pick<Change, 'p' | 'coordinate' | 'revision'>} change */
+	outdate({p, coordinate, revision}) {
+		const {draft} = this;
+		const isLater = p === draft.p && coordinate === draft.address && revision > draft.revision;
+		this.#isOutdated ||= isLater;
+		return isLater;
+	}
+
+	/** Lets a typed text follow its note. Without one, shows the note as it is now. */
+	async catchUp() {
+		// A save finds out by itself.
+		if (!this.#isOutdated || this.#job) return;
+		const {draft} = this;
+		const {client, drafts, say} = this.#app;
+		const {revision: edited, address: from} = draft;
+		const isWanted = () => !this.#job && drafts.of(draft) === this && edited === draft.revision;
+		this.#isOutdated = false;
+		try {
+			const now = this.isIdle && (await readScroll(client, draft));
+			if (!isWanted() || from !== draft.address) return;
+			if (now && this.isIdle) {
+				if (now.revision === edited) return;
+				if (!now.revision || now.type || now.isCut) return this.close();
+				Object.assign(draft, {revision: now.revision, base: now.text, ttl: now.ttl});
+				return this.#showBase(this.area.selectionStart);
+			}
+			await this.#follow(client, isWanted);
+			if (isWanted() && from !== draft.address)
+				say(`${from} was moved to ${draft.address}. Your unsaved text has followed it.`);
+		} catch (error) {
+			this.#isOutdated = true;
+			throw error;
+		}
 	}
 
 	/** Readers do not need this module, and the editor works without it. */
@@ -173,18 +224,16 @@ export class Editor {
 		// No revision could be the base of anything typed during a merge.
 		this.area.readOnly = true;
 		text = this.text;
-		const from = draft.address;
 		const lost = await this.#follow(client);
-		const movedFrom = from === draft.address ? '' : from;
 		revision = lost ? 0 : await mergeScroll(client, draft, draft.revision, text);
-		if (revision) return {revision, text, movedFrom, isMerged: !movedFrom, mayDiffer: true};
+		if (revision) return {revision, text, isMerged: !this.#movedFrom, mayDiffer: true};
 		const theirs = await readScroll(client, draft);
 		const isText = theirs.revision > 0 && !theirs.type && !theirs.isCut && !lost;
 		// An earlier attempt of this very save may have got through.
-		if (isText && theirs.text === text) return {revision: theirs.revision, text, movedFrom};
+		if (isText && theirs.text === text) return {revision: theirs.revision, text};
 		if (isText && theirs.text === draft.base)
 			revision = await writeScroll(client, draft, theirs, text);
-		if (revision) return {revision, text, movedFrom};
+		if (revision) return {revision, text};
 		const diff = await load('diff.js');
 		job.signal.throwIfAborted();
 		this.#showConflict(diff, theirs, text, lost);
@@ -193,25 +242,29 @@ export class Editor {
 	/**
 	 * Takes the draft to its note's present address.
 	 * @param {Client} client
+	 * @param {() => boolean} [isWanted]
 	 * @returns {Promise<string>} where the note went, if the draft cannot follow
 	 */
-	async #follow(client) {
+	async #follow(client, isWanted = () => true) {
 		const {draft} = this;
 		const visited = new Set();
 		while (draft.revision && !visited.has(`${draft.p}\n${draft.address}`)) {
 			visited.add(`${draft.p}\n${draft.address}`);
+			const from = draft.address;
 			const move = await movedAway(client, draft, draft.revision);
-			if (!move) break;
+			if (!move || !isWanted() || from !== draft.address) break;
 			if (!move.to || !this.#app.drafts.move(this, move.to))
 				return move.to?.address ?? 'a place that your key cannot see';
+			this.#movedFrom ||= from;
 			this.area.ariaLabel = `Text of ${draft.address}`;
 		}
 		return '';
 	}
 
 	/** @param {Saved} saved */
-	#saved({revision, text, movedFrom, isMerged, mayDiffer}) {
+	#saved({revision, text, isMerged, mayDiffer}) {
 		const {draft} = this;
+		const movedFrom = this.#movedFrom !== draft.address && this.#movedFrom;
 		// After a merge, the text lacks the others' changes, so it is not based on the new revision.
 		if (!mayDiffer && revision > draft.revision) Object.assign(draft, {revision, base: text});
 		this.#app.drafts.changed();

@@ -14,36 +14,28 @@ import {
 } from './address.js';
 import {Refusal} from './client.js';
 import {ask} from './dialogs.js';
-import {button, count, h, plural} from './dom.js';
+import {button, plural} from './dom.js';
 import {load} from './load.js';
 import {menu} from './menu.js';
-import {asNote, extensionOf, faultOf} from './names.js';
+import {asFolder, asNote, extensionOf, faultOf} from './names.js';
 import {readScroll, unchangedSince} from './scroll.js';
 import {choose} from './upload.js';
 
 /** @param {string} address '' is the whole phext */
-const isFolder = address =>
+export const isFolder = address =>
 	!address || address.endsWith('/') || (numbers(address)?.length ?? 9) < 9;
-/** @param {string} folder */
-const asFolder = folder => `${folder.trim()}/`.replace(/\/+/g, '/').replace(/^\//, '');
+const TAKEN = 'That folder already has a note of this name. Choose another folder.';
 
 /** Refuses a name that would give a note without a usable address. @param {string} name @param {string} field */
-function check(name, field) {
+export function check(name, field) {
 	const fault = faultOf(name);
 	if (fault) throw new Refusal(400, fault, {field});
 }
 
-/**
- * @param {PlannedChange[]} changes the first ones
- * @param {number} total
- * @param {Record<string, string>} words for each kind of change
- */
-export function preview(changes, total, words) {
-	const rows = changes.map(({c, change}) =>
-		h('li', {}, h('bdi', {}, c), h('span', {class: `tag ${change}`}, words[change]))
-	);
-	const rest = total > rows.length && h('li', {}, `and ${count(total - rows.length)} more`);
-	return h('ul', {class: 'rows', tabindex: 0, 'aria-label': 'Preview'}, ...rows, rest);
+/** Refuses a name that no phext can have. @param {string | undefined} name @param {string} field */
+export function checkPhext(name, field) {
+	if (!name || /[/\\]|\.\./.test(name))
+		throw new Refusal(400, 'A phext needs a name without /, \\ or two dots in a row.', {field});
 }
 
 export class Files {
@@ -82,14 +74,25 @@ export class Files {
 		];
 		if (!this.#mayWrite) return lists;
 		return [
-			hasPaths && ['New note', () => this.create(address), 'n'],
-			hasPaths && ['Upload files', () => choose(this.#app, this.#p, address, false)],
-			hasPaths && ['Upload a folder', () => choose(this.#app, this.#p, address, true)],
+			...(hasPaths ? this.beginnings(address) : []),
 			!!address && !numbers(address) && ['Rename', () => this.rename(address), 'F2'],
 			!!address && ['Move', () => this.move(address), 'm'],
 			...lists,
 			isFolder(address) && [`Put this ${kind} back to…`, () => this.putBack(address)],
 			[address ? 'Delete' : 'Delete this phext', () => this.delete(address), address && 'Del']
+		];
+	}
+
+	/**
+	 * The ways to add notes to a folder.
+	 * @param {string} folder
+	 * @returns {Exclude<MenuItem, false>[]}
+	 */
+	beginnings(folder) {
+		return [
+			['New note', () => this.create(folder), 'n'],
+			['Upload files', () => choose(this.#app, this.#p, folder, false)],
+			['Upload a folder', () => choose(this.#app, this.#p, folder, true)]
 		];
 	}
 
@@ -113,13 +116,13 @@ export class Files {
 	}
 
 	/** What an operation on many scrolls would do. @type {RangeRequest} */
-	plan = (job, method, path, params) => this.#act(job, method, path, {...params, dry_run: true});
+	plan = (job, method, path, params) => this.act(job, method, path, {...params, dry_run: true});
 
 	/** Runs an operation on many scrolls to its end. @type {RangeRequest} */
-	apply = (job, method, path, params) => this.#act(job, method, path, {...params, progress: true});
+	apply = (job, method, path, params) => this.act(job, method, path, {...params, progress: true});
 
 	/** @type {RangeRequest} */
-	#act = (job, method, path, params, headers) => {
+	act = (job, method, path, params, headers) => {
 		const all = {tenant: this.#tenant, p: this.#p, ...params};
 		return this.#app.client.within(job).act(method, path, {params: all, headers});
 	};
@@ -207,17 +210,17 @@ export class Files {
 		ask({
 			title: `${action} ${from}`,
 			text: 'The history moves along.',
-			fields: [...fields, {name: 'links', label: 'Update links', type: 'checkbox', value: 'on'}],
+			fields: [
+				...fields,
+				{name: 'links', label: 'Update links', type: 'checkbox', value: 'on'},
+				{name: 'merge', label: 'Merge the two folders', type: 'checkbox', isHidden: true}
+			],
 			action,
+			errors: action === 'Move' && !numbers(from) ? {'target-exists': TAKEN} : {},
 			run: async (values, job) => {
 				const to = target(values);
 				if (to === from) return;
-				const names = {from: selector(from), to: selector(to)};
-				if (!isFolder(from) && (await this.plan(job, 'POST', 'move', names)).total > 1) {
-					throw new Refusal(409, `The folder ${from}/ would move, too. Rename it first.`);
-				}
-				const params = {...names, update_links: values.links && true};
-				const done = await this.apply(job, 'POST', 'move', params);
+				const done = await this.#send(job, from, to, values);
 				const {scrolls, links} = done;
 				const sentences = [
 					`Moved ${scrolls === 1 ? from : plural(scrolls, 'note')} to ${to}`,
@@ -233,18 +236,48 @@ export class Files {
 		});
 	}
 
+	/** @type {(job: Job, from: string, to: string, values: Values) => Promise<any>} */
+	async #send(job, from, to, {links, merge}) {
+		const [client, place] = [this.#app.client.within(job), {tenant: this.#tenant, p: this.#p}];
+		const names = {from: selector(from), to: selector(to)};
+		if (isFolder(from) && !merge) {
+			const {results} = await client.json(`list/${encode(names.to)}`, {
+				params: {...place, limit: 1}
+			});
+			if (results.length) throw new Refusal(409, `${to} already exists.`, {field: 'merge'});
+		}
+		if (isFolder(from) || (await this.plan(job, 'POST', 'move', names)).total === 1)
+			return this.apply(job, 'POST', 'move', {...names, update_links: links && true});
+		const obstacle = `With its links, the folder ${from}/ would move, too. To move only the note, untick “Update links”.`;
+		if (links) throw new Refusal(409, obstacle);
+		return client.act('POST', 'moves', {params: place, json: {moves: [{from, to}]}});
+	}
+
 	/**
 	 * Undoes a move with its links, and no later change.
-	 * @param {{ undo_at: number, revision: number }} move
+	 * @param {{ undo_at: number }} move
 	 * @param {string} from
 	 * @param {string} to
 	 */
-	#undo({undo_at: at, revision: until}, from, to) {
+	#undo({undo_at: at}, from, to) {
 		return perform('Undo the move', async job => {
-			await this.apply(job, 'POST', 'restore/*', {recursive: true, at, until});
-			this.#app.say(`Moved ${to} back to ${from}`);
+			const done = `Moved ${to} back to ${from}`;
+			try {
+				await this.apply(job, 'POST', 'restore/*', {recursive: true, at, operation: true});
+			} catch (error) {
+				if (!this.isOvertaken(error)) throw error;
+				const move = {p: this.#p, undoAt: at, ends: {from, to}};
+				return (await load('undo.js')).undoMove(this.#app, move, {done});
+			}
+			this.#app.say(done);
 			this.#moved(to, from);
 		});
+	}
+
+	/** Whether later events prevent an exact undo, so that a dialog must offer the rest. @param {unknown} error */
+	isOvertaken(error) {
+		const isRefused = error instanceof Refusal && [409, 410].includes(error.status);
+		return isRefused && error.code !== 'cancelled' && this.#tenant === this.#app.client.tenant;
 	}
 
 	/** @param {string} from @param {string} to */
@@ -269,69 +302,11 @@ export class Files {
 	/** @param {string} address */
 	delete(address) {
 		if (this.#hasDraft(address)) return;
-		const path = `delete/${encode(selector(address)) || '*'}`;
-		/** Of the scroll when the dialog opened. Nobody means to delete a version that came later. */
-		let revision = 0;
-		ask({
-			title: `Delete ${address || this.#p}`,
-			text: 'You can bring it back from the deleted notes as long as the history keeps it.',
-			// The history may be too short for a whole phext.
-			confirm: address ? '' : this.#p,
-			action: 'Delete',
-			isDangerous: true,
-			errors: {changed: 'The note has changed in the meantime. Look at it, and try again.'},
-			preview: async (_values, _isCurrent, job) => {
-				if (!isFolder(address)) {
-					const [newest] = await this.#versions(job, address);
-					if (!newest || newest.op === 'delete') throw new Refusal(404, 'There is no such note.');
-					revision = newest.revision;
-					return null;
-				}
-				const {changes, total} = await this.plan(job, 'DELETE', path, {recursive: true});
-				return preview(changes, total, {deleted: 'deleted'});
-			},
-			run: (_, job) =>
-				isFolder(address) ? this.#deleteAll(job, path) : this.#deleteOne(job, address, revision)
+		return perform('Delete', async () => {
+			const {askToDelete} = await load('deletion.js');
+			const note = {tenant: this.#tenant, p: this.#p, address};
+			if (this.#tenant === this.#app.client.tenant) askToDelete(this.#app, this, note);
 		});
-	}
-
-	/** The last two. @type {(job: Job, address: string) => Promise<Version[]>} */
-	async #versions(job, address) {
-		const params = {tenant: this.#tenant, p: this.#p, limit: 2};
-		return (await this.#app.client.within(job).json(`history/${encode(address)}`, {params}))
-			.results;
-	}
-
-	/** @param {Job} job @param {string} path */
-	async #deleteAll(job, path) {
-		const {say} = this.#app;
-		const {
-			scrolls,
-			undo_at: at,
-			undoable
-		} = await this.apply(job, 'DELETE', path, {recursive: true});
-		const undo = () =>
-			perform('Undo the deletion', async own => {
-				const params = {recursive: true, at, operation: true};
-				const restored = await this.apply(own, 'POST', 'restore/*', params);
-				say(`Restored ${plural(restored.scrolls, 'note')}.`);
-			});
-		const warning = undoable === false ? ' The history cannot bring them all back.' : '';
-		say(`Deleted ${plural(scrolls, 'note')}.${warning}`, undoable && button('Undo', undo));
-	}
-
-	/** @param {Job} job @param {string} address @param {number} seen its revision */
-	async #deleteOne(job, address, seen) {
-		const {say} = this.#app;
-		await this.#act(job, 'DELETE', `delete/${encode(address)}`, {}, unchangedSince(seen));
-		const undo = () =>
-			perform('Undo the deletion', async own => {
-				await this.restore(own, address, seen);
-				say(`Restored ${address}.`);
-			});
-		const versions = await this.#versions(job, address).catch(() => []);
-		const isKept = versions.some(({revision, dropped}) => revision === seen && !dropped);
-		say(`Deleted ${address}.`, isKept ? button('Undo', undo) : undefined);
 	}
 
 	/**
@@ -341,15 +316,15 @@ export class Files {
 	 * @param {number} at
 	 */
 	restore(job, address, at) {
-		return this.#act(job, 'POST', `restore/${encode(address)}`, {at}, unchangedSince(0));
+		return this.act(job, 'POST', `restore/${encode(address)}`, {at}, unchangedSince(0));
 	}
 
-	/** @param {string} folder */
-	deleted(folder) {
+	/** @param {string} folder @param {string} [text] why the dialog has opened */
+	deleted(folder, text) {
 		return perform('Deleted notes', async () => {
 			const {showDeleted} = await load('deleted.js');
 			if (this.#tenant === this.#app.client.tenant)
-				showDeleted(this.#app, this.#p, folder, this.#mayWrite ? this : null);
+				showDeleted(this.#app, this.#p, folder, this.#mayWrite ? this : null, text);
 		});
 	}
 

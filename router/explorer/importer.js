@@ -4,6 +4,7 @@
 import {nameOf} from './address.js';
 import {ask} from './dialogs.js';
 import {button, count, plural} from './dom.js';
+import {checkPhext} from './files.js';
 import {Malformed, phextsOf} from './phextfile.js';
 import {Refusal} from './refusal.js';
 import {rewordResult, store} from './transfer.js';
@@ -73,11 +74,7 @@ export function offer(app, phexts, {asFiles, done}) {
 		],
 		action: 'Load',
 		run: async (values, job) => {
-			const wrong = names.find(({name}) => !values[name] || /[/\\]|\.\./.test(values[name]));
-			if (wrong)
-				throw new Refusal(400, 'A phext needs a name without /, \\ or two dots in a row.', {
-					field: wrong.name
-				});
+			for (const {name} of names) checkPhext(values[name], name);
 			const client = app.client.within(job);
 			/** @type {Map<string, string>} */
 			const skipped = new Map();

@@ -3,7 +3,7 @@
 import {doubtAbout, perform} from './action.js';
 import {token} from './client.js';
 import {ask} from './dialogs.js';
-import {button, copyButton, h, note, table, time} from './dom.js';
+import {button, copyButton, h, note, replace, table, time} from './dom.js';
 import {Notice} from './notices.js';
 import {describeScope, ScopeFields} from './reach.js';
 import {Refusal} from './refusal.js';
@@ -25,7 +25,21 @@ export function showKey(key, text, reach = []) {
 	const hint = 'Copy it now. Ranch stores only its hash and cannot show it again.';
 	const copy = copyButton('Copy', () => key, {class: 'primary'});
 	const fields = [{name: 'key', label: 'Key', value: key, hint, isReadOnly: true}, copy, ...reach];
-	ask({title: 'The new key', text, fields});
+	const status = h('p', {role: 'status', class: 'bad'});
+	const dialog = ask({title: 'The new key', text, fields: [...fields, status]});
+	// Esc and a phone's back gesture are reflexes, and the key would be lost.
+	dialog.setAttribute('closedby', 'none');
+	const release = () => {
+		dialog.removeAttribute('closedby');
+		replace(status);
+	};
+	copy.addEventListener('click', release);
+	dialog.addEventListener('copy', release);
+	dialog.addEventListener('keydown', event => {
+		if (event.key !== 'Escape' || !dialog.hasAttribute('closedby')) return;
+		event.preventDefault();
+		replace(status, 'The key is not copied yet. Copy it, or choose Close.');
+	});
 }
 
 /** One sentence for each right. @param {any} key */
@@ -144,7 +158,7 @@ export function keyTable(keys, revoke) {
 	const rows = keys.map(key => {
 		const {key_id: id, label} = key;
 		const name = label ? `“${label}”` : 'this key';
-		const text = `Programs that use ${name}, or a key created with it, lose their access within a second.`;
+		const text = `Programs that use ${name}, or a key created with it, lose their access within a second. This cannot be undone.`;
 		return [
 			h('code', {}, id),
 			label && h('bdi', {class: 'wrap'}, label),

@@ -1,39 +1,56 @@
 // Puts the page together: the header, the view that the address bar names, and the keyboard.
 
+import {perform} from './action.js';
 import {numbers, titleOf, addressOf, unmarked} from './address.js';
 import {Client, Refusal} from './client.js';
-import * as dialogs from './dialogs.js';
+import {goTo} from './dialogs.js';
 import {button, failed, h, replace, tool} from './dom.js';
 import {Drafts} from './drafts.js';
 import {load, loadStyle} from './load.js';
 import {Logins} from './logins.js';
-import {Media} from './media.js';
 import {menu} from './menu.js';
-import {Names} from './names.js';
+import {retract} from './notices.js';
 import {Permissions} from './permissions.js';
 import {PhextView} from './phext.js';
 import {format, parse} from './route.js';
-import {SearchView} from './search.js';
 import {keyRequests, stored} from './session.js';
 import {StartView} from './start.js';
-import {Watch} from './watch.js';
+import {State} from './state.js';
 
 const MESSAGE_MS = 10_000;
 const THEME = 'ranch-theme';
 const TYPING_MS = 140;
 
 const client = new Client();
-const drafts = new Drafts(() => app);
+const state = new State(client, {
+	connected: connection => {
+		live.dataset.state = connection;
+		live.title =
+			connection === 'live' ? 'Changes appear as they happen' : 'Not connected: trying again';
+	},
+	lost: endedProblem => {
+		if (endedProblem) retract(endedProblem);
+		clearViews();
+		show();
+	}
+});
+const drafts = new Drafts(() => app, state);
 const logins = new Logins(client, drafts);
-
-/** The paths of phexts, by scope and name. @type {Map<string, Names>} */
-const names = new Map();
 
 const status = h('p', {role: 'status', class: 'message'});
 let silence = 0;
+/** Numbers the messages, because one that waits must not replace a later one. */
+let said = 0;
 /** @type {App['say']} */
-function say(text, action) {
+async function say(text, action) {
 	clearTimeout(silence);
+	said += 1;
+	const turn = said;
+	if (text && state.isBehind) {
+		replace(status);
+		await state.settle();
+		if (turn !== said) return;
+	}
 	replace(status, text || null, action);
 	silence = window.setTimeout(() => replace(status), MESSAGE_MS);
 }
@@ -56,23 +73,16 @@ function go({p = '', address = '', params = {}}, how = 'push') {
 /** @type {App} */
 const app = {
 	client,
-	media: new Media(client),
+	state,
+	media: state.media,
 	permissions: new Permissions(client),
 	say,
 	drafts,
 	go,
-	goTo: () => dialogs.goTo(route.p, (p, address) => go({p, address})),
+	goTo: () => goTo(route.p, (p, address) => go({p, address})),
 	focusSearch: () => field.focus(),
 	href: (p, address, params) => format({p, address, params: {tenant: client.tenant, ...params}}),
-	names: p => {
-		const known = names.get(`${client.scope} ${p}`) ?? new Names(client, p);
-		names.set(`${client.scope} ${p}`, known);
-		return known;
-	},
-	phexts: async () => {
-		if (!start.isLoaded) await start.load().catch(() => {});
-		return start.names;
-	},
+	names: p => state.names(p),
 	unsaved: () => drafts.unsaved,
 	write: async (p, address) => {
 		go({p, address});
@@ -86,29 +96,16 @@ const app = {
 		const isBelow = name.startsWith(numbers(from) ? `${from}/` : from.replace(/([^/])$/, '$1/'));
 		if (route.p === p && (address === from || isBelow))
 			go({p, address: address === from ? to : addressOf(to + name.slice(from.length))}, 'replace');
-	},
-	watch: new Watch(client, change => {
-		live.dataset.state = app.watch.state;
-		live.title = {
-			live: 'Changes appear as they happen',
-			waiting: 'Not connected: trying again',
-			off: app.watch.problem
-		}[app.watch.state];
-		start.changed();
-		if (!change) return;
-		names.get(`${client.scope} ${change.p}`)?.set(change.coordinate, change.op !== 'delete');
-		app.media.changed(change.p, change.coordinate);
-		phext.changed(change);
-		space?.changed(change);
-	})
+	}
 };
 const start = new StartView(app);
 const phext = new PhextView(app);
-const search = new SearchView(app);
 /** Only administrators need the console, so it is loaded on demand. @type {ClusterView | undefined} */
 let cluster;
-/** Also loaded on demand. @type {SpaceView | undefined} */
+/** These are also loaded on demand. @type {SpaceView | undefined} */
 let space;
+/** @type {SearchView | undefined} */
+let search;
 
 // The header.
 const live = h('span', {class: 'live', 'data-state': 'off', 'aria-hidden': 'true'});
@@ -136,7 +133,7 @@ const field = h('input', {
 			if (wasLook) history.back();
 			else go({});
 		} else if (event.key === 'Escape') field.blur();
-		else if (event.key === 'ArrowDown' && route.view === 'search') search.focus(true);
+		else if (event.key === 'ArrowDown' && route.view === 'search') search?.focus(true);
 		else return;
 		event.preventDefault();
 	}
@@ -162,14 +159,16 @@ const form = h(
 				return cluster?.focus();
 			}
 			if (route.view !== 'search' || route.params.q !== field.value) look();
-			if (await search.openBest()) return;
+			if (!search) await loading;
+			if (await search?.openBest()) return;
 			await shown;
-			search.focus();
+			search?.focus();
 		}
 	},
 	field,
 	h('kbd', {'aria-hidden': 'true'}, '/')
 );
+const help = async () => (await load('help.js')).help();
 const admin = h('a', {href: '#?view=cluster', hidden: true}, 'Console');
 const settings = tool('more', 'Settings', () => {
 	const theme = stored(THEME);
@@ -179,7 +178,7 @@ const settings = tool('more', 'Settings', () => {
 		theme !== 'dark' && ['Dark colours', () => setTheme('dark')],
 		theme !== '' && ['Colours of the system', () => setTheme('')],
 		client.role === 'tenant' && ['Keys', async () => (await load('keys.js')).manageKeys(client)],
-		['Keyboard shortcuts', dialogs.help, '?'],
+		['Keyboard shortcuts', help, '?'],
 		[isSignedIn ? 'Use another key' : 'Sign in', () => logins.change()],
 		isSignedIn && ['Sign out', () => logins.leave()]
 	]);
@@ -202,6 +201,8 @@ setTheme(stored(THEME));
 
 /** Ends when the view that was asked for last is complete. */
 let shown = Promise.resolve();
+/** Ends when its module has been loaded. */
+let loading = Promise.resolve();
 
 /** @param {HTMLElement} element */
 function display(element) {
@@ -209,16 +210,19 @@ function display(element) {
 	if (current !== element) current?.replaceWith(element);
 }
 
-/** Loads a view that most visitors do not need, and shows it. @param {Route['view']} view */
+/** Loads a view that a visitor may not need, and shows it. @param {Route['view']} view */
 async function loadView(view) {
-	const isSpace = view === 'space';
 	try {
-		const [module] = await Promise.all([
-			isSpace ? load('space.js') : load('cluster.js'),
-			loadStyle(isSpace ? 'space.css' : 'console.css')
-		]);
-		if ('SpaceView' in module) space ??= new module.SpaceView(app);
-		else cluster ??= new module.ClusterView(app);
+		if (view === 'search') {
+			const {SearchView} = await load('search.js');
+			search ??= new SearchView(app);
+		} else if (view === 'space') {
+			const [{SpaceView}] = await Promise.all([load('space.js'), loadStyle('space.css')]);
+			space ??= new SpaceView(app);
+		} else {
+			const [{ClusterView}] = await Promise.all([load('cluster.js'), loadStyle('console.css')]);
+			cluster ??= new ClusterView(app);
+		}
 		if (route.view === view) show();
 	} catch (error) {
 		if (!(error instanceof Refusal)) throw error;
@@ -226,15 +230,19 @@ async function loadView(view) {
 	}
 }
 
+/** Drops what the views have derived from the state. */
+function clearViews() {
+	for (const view of [start, phext, space]) view?.clear();
+}
+
 function show() {
 	const wasPhext = route.view === 'phext';
 	route = parse(location.hash);
 	if (client.tenant !== (route.params.tenant ?? '')) {
 		// These belong to the previous tenant.
-		names.clear();
 		say('');
-		app.watch.stop();
-		start.clear();
+		state.close();
+		clearViews();
 		for (const dialog of document.querySelectorAll('dialog'))
 			if (!dialog.matches('.key')) dialog.close();
 	}
@@ -243,9 +251,15 @@ function show() {
 	const next = {start, phext, search, cluster, space}[view];
 	if (view !== 'phext') phext.leave();
 	space?.leave();
-	if (!next) return void loadView(view);
-	app.watch.wake();
+	drafts.closeIdle(
+		view === 'phext' ? {tenant: client.tenant, p, address: route.address} : undefined
+	);
+	if (!next) {
+		loading = loadView(view);
+		return;
+	}
 	display(next.element);
+	if (view !== 'cluster') state.open();
 	replace(
 		place,
 		client.tenant && h('a', {href: app.href('', '')}, client.tenant),
@@ -274,8 +288,6 @@ function show() {
 		) {
 			phext.reader.body.focus({preventScroll: true});
 		}
-		// Loading the phexts also begins to follow changes.
-		if (view !== 'cluster' && view !== 'start' && !start.isLoaded) start.load().catch(() => {});
 	});
 	if (view === 'start' && !document.querySelector('dialog[open]')) field.focus();
 }
@@ -294,7 +306,7 @@ addEventListener('keydown', event => {
 	if (key === '/') {
 		field.focus();
 		field.select();
-	} else if (key === '?') dialogs.help();
+	} else if (key === '?') perform('Keyboard shortcuts', help);
 	else if (key === 'g') app.goTo();
 	else if (key === '[') history.back();
 	else if (key === ']') history.forward();
@@ -303,7 +315,13 @@ addEventListener('keydown', event => {
 });
 
 client.tenant = route.params.tenant ?? '';
-logins.resume(show).then(async () => {
+// Another key may see other notes.
+const showAnew = () => {
+	state.close();
+	clearViews();
+	show();
+};
+logins.resume(showAnew).then(async () => {
 	show();
 	if (keyRequests().length) (await load('keys.js')).finishRequests(client);
 });

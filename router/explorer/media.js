@@ -86,6 +86,10 @@ export class Media {
 		this.#forget(this.#key(p, address));
 	}
 
+	clear() {
+		for (const key of [...this.#cache.keys()]) this.#forget(key);
+	}
+
 	/** @param {string} key */
 	async #forget(key) {
 		const entry = this.#cache.get(key);

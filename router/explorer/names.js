@@ -71,6 +71,8 @@ export class Names {
 	/** @type {Promise<void> | null} */
 	#loading = null;
 	#asked = new Set();
+	/** For each pending list, whether the paths exist that have changed since its request. */
+	#overtaken = /** @type {Set<Map<string, boolean>>} */ (new Set());
 	/** The scrolls that mark each vault, by its folder. @type {Map<string, Set<string>>} */
 	#vaults = new Map();
 	/** Notes by their aliases in lowercase. @type {Map<string, string[]>} */
@@ -111,10 +113,25 @@ export class Names {
 	/** @param {string} pattern @param {{ after?: string, limit: number }} params */
 	async #list(pattern, params) {
 		const options = {params: {p: this.p, ...params}};
-		const response = await this.#client.request(`list${pattern}`, options);
-		const paths = (await response.text()).split('\n').filter(Boolean);
-		for (const path of paths) this.set(path, true);
-		return paths;
+		const changed = new Map();
+		this.#overtaken.add(changed);
+		try {
+			const response = await this.#client.request(`list${pattern}`, options);
+			const paths = (await response.text()).split('\n').filter(Boolean);
+			for (const path of paths) this.set(path, changed.get(path) ?? true);
+			return paths;
+		} finally {
+			this.#overtaken.delete(changed);
+		}
+	}
+
+	/** Notes that a scroll was written or deleted. @param {string} path @param {boolean} exists */
+	change(path, exists) {
+		this.set(path, exists);
+		for (const changed of this.#overtaken) changed.set(path, exists);
+		// Its text may have an alias that no note had.
+		for (const [alias, notes] of exists ? this.#aliases : [])
+			if (!notes.length) this.#aliases.delete(alias);
 	}
 
 	/** @param {string} path @param {boolean} exists */
@@ -368,6 +385,9 @@ export const asNote = path => (/\.(md|mdx|markdown|txt)$/i.test(path) ? path : `
 /** The extension of a file with its dot, or ''. @param {string} path */
 export const extensionOf = path =>
 	/(?<=.)(\.tar)?\.(?=\d*[a-z])[a-z\d]{1,8}$/i.exec(nameOf(path))?.[0] ?? '';
+
+/** A typed folder with its slash, or '' for the top. @param {string} folder */
+export const asFolder = folder => `${folder.trim()}/`.replace(/\/+/g, '/').replace(/^\//, '');
 
 /** Why a typed name cannot be used, or ''. It may begin with folders. @param {string} name */
 export function faultOf(name) {

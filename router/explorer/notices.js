@@ -17,6 +17,15 @@ export function placeNotices() {
 	if (list.parentNode !== parent) parent.append(list);
 }
 
+/** Rewords what the page says about a refusal that has ended. @param {string} message */
+export function retract(message) {
+	const places = '.notices p, .message, [role=alert].bad, [role=status].bad';
+	for (const {firstChild: text} of document.querySelectorAll(places)) {
+		if (text instanceof Text && text.data.includes(message))
+			text.data = text.data.replace(message, 'The server refused this then. Try again.');
+	}
+}
+
 export class Notice {
 	/** @type {HTMLElement | undefined} */
 	#element;

@@ -165,11 +165,13 @@ function drainButton(view, {id, name, duty}) {
 		Undrain: 'The node may lead shards again.'
 	}[verb];
 	/** @type {Question['run']} */
-	const run = async (_, job) => {
+	const run = async ({force}, job) => {
 		if (verb === 'Drain') job.progress('Handing over its shards …');
 		const {leads} = await view.client
 			.within(job)
-			.act('POST', `admin/cluster/nodes/${id}/${verb.toLowerCase()}`);
+			.act('POST', `admin/cluster/nodes/${id}/${verb.toLowerCase()}`, {
+				params: {force: force && true}
+			});
 		view.say(
 			verb === 'Undrain'
 				? `${name} may lead again.`
@@ -179,7 +181,9 @@ function drainButton(view, {id, name, duty}) {
 		);
 		view.refresh();
 	};
-	const click = () => ask({title: `${verb} ${name}`, text, action: verb, run});
+	const label = 'Drain it, although stopping it would cause an outage';
+	const fields = [{name: 'force', label, type: 'checkbox', isHidden: true}];
+	const click = () => ask({title: `${verb} ${name}`, text, fields, action: verb, run});
 	return button(verb, click, {
 		'aria-label': `${verb} ${name}`,
 		'data-key': `drain ${id}`,

@@ -18,12 +18,19 @@ export class Permissions {
 		const answer =
 			this.#known.get(name) ??
 			this.#client.json('permissions', {params}).catch(error => {
-				if (!(error instanceof Refusal) || error.isTemporary) this.#known.delete(name);
+				if (!(error instanceof Refusal) || error.isTemporary || error.code === 'tenant-disabled')
+					this.#known.delete(name);
 				// If in doubt, offer the action. The server checks it anyway.
-				return {write: true, scoped: false};
+				return {write: true, scoped: false, isGuess: true};
 			});
 		this.#known.set(name, answer);
 		return answer;
+	}
+
+	/** Whether the key may see only a part of the tenant. */
+	async isScoped() {
+		const {scoped, isGuess} = await this.#ask({});
+		return scoped || Boolean(isGuess);
 	}
 
 	/**

@@ -3,20 +3,16 @@
 import {ancestors, coordinate, folderOf, numbers, ORIGIN, show} from './address.js';
 import {Refusal} from './client.js';
 import {Contents, isScroll} from './contents.js';
-import {Cubes} from './cubes.js';
 import {h, RETRY_MS, replace, tool} from './dom.js';
 import {Files} from './files.js';
+import {load} from './load.js';
 import {menu} from './menu.js';
 import {isNarrow, resizable} from './panes.js';
 import {Position} from './position.js';
 import {Reader} from './reader.js';
 import {Tree} from './tree.js';
-import {drop} from './upload.js';
+import {acceptDrops} from './upload.js';
 
-/** Minimum time between two updates after changes by others, in milliseconds. */
-const REFRESH_MS = 600;
-/** The same as a multiple of the time that an update takes, which is long for large phexts. */
-const REFRESH_REST = 10;
 /** Moves that may wait for the server. */
 const MOVES_MAX = 8;
 
@@ -24,12 +20,11 @@ export class PhextView {
 	#app;
 	/** @type {Contents | null} */
 	#contents = null;
-	#scope = '';
+	/** @type {import('./cubes.js').Cubes | undefined} */
+	#cubes;
 	#address = '';
 	/** Numbers the routes, to ignore late responses. */
 	#turn = 0;
-	#refresh = 0;
-	#pause = REFRESH_MS;
 	/** Numbers the jumps, which cancel pending moves. */
 	#jumps = 0;
 	/** Where the newest move leads. @type {string | null} */
@@ -51,7 +46,6 @@ export class PhextView {
 				this.files.menu(anchor, folder)
 		};
 		this.moves = moves;
-		this.cubes = new Cubes(moves);
 		this.position = new Position(moves);
 		const open = (/** @type {string} */ group) => {
 			if ((numbers(group)?.length ?? 9) === 9) this.#list(false);
@@ -60,7 +54,7 @@ export class PhextView {
 		this.tree = new Tree(open, () => this.files);
 		this.reader = new Reader(app, () => this.files);
 		const upload = tool('upload', 'Upload', () =>
-			menu(upload, 'Upload', this.files.items(this.#folder).slice(1, 3))
+			menu(upload, 'Upload', this.files.beginnings(this.#folder).slice(1))
 		);
 		const more = tool('more', 'Actions for this phext', () => this.files.menu(more, ''));
 		const create = tool('plus', 'New note', () => this.files.create(this.#folder), {
@@ -81,7 +75,8 @@ export class PhextView {
 			this.tree.element
 		);
 		const space = tool('cube', 'Explore in 3D', () => this.#explore(), {class: 'named'});
-		const map = h('div', {class: 'pane map'}, space, this.cubes.element);
+		const map = h('div', {class: 'pane map'}, space);
+		this.map = map;
 		this.fold = resizable(side, 'Contents', 'panel');
 		this.drawer = tool('panel', 'Contents', () => this.#list(!this.element.matches('.listed')), {
 			class: 'drawer'
@@ -97,19 +92,24 @@ export class PhextView {
 		this.title = h('h1', {class: 'unseen'});
 		const page = h('div', {class: 'page'}, bar, this.reader.element);
 		this.element = h('main', {class: 'phext'}, this.title, map, side, page);
-		this.element.ondragover = event => {
-			if (event.dataTransfer?.types.includes('Files')) event.preventDefault();
-		};
-		this.element.ondrop = event => {
-			if (!event.dataTransfer?.files.length) return;
-			event.preventDefault();
-			if (!this.#mayWrite) return app.say('Your key can only read.');
-			const row = /** @type {Element} */ (event.target).closest('.named')?.getAttribute('data-key');
+		acceptDrops(app, this.element, ({target}) => {
+			const row = /** @type {Element} */ (target).closest('.named')?.getAttribute('data-key');
 			const folder = row?.endsWith('/') ? row : row ? folderOf(row) : this.#folder;
-			drop(app, this.#contents?.p ?? '', folder, event.dataTransfer).catch(() =>
-				app.say('The files could not be read.')
-			);
-		};
+			return this.#mayWrite ? {p: this.#contents?.p ?? '', folder} : null;
+		});
+		app.state.follow({
+			element: this.element,
+			concerns: ({p, coordinate: address}) => {
+				if (p === this.#contents?.p) this.#contents.change(address);
+				return p === this.#contents?.p;
+			},
+			refresh: () => this.#refresh()
+		});
+	}
+
+	/** Forgets the phext. */
+	clear() {
+		this.#contents = null;
 	}
 
 	get files() {
@@ -137,10 +137,8 @@ export class PhextView {
 		this.#turn += 1;
 		const turn = this.#turn;
 		if (address !== this.#target) this.#jumps += 1;
-		const {scope} = this.#app.client;
-		if (!this.#contents || this.#contents.p !== p || this.#scope !== scope) {
+		if (this.#contents?.p !== p) {
 			this.#contents = new Contents(this.#app.client, p, () => this.#draw());
-			this.#scope = scope;
 			this.#address = '';
 			// Their menus would act on the new phext.
 			this.reader.clear();
@@ -215,10 +213,21 @@ export class PhextView {
 			const [floor = 1] = numbers(groups?.[0]?.group ?? '') ?? [];
 			const prefixes = at ? ancestors(this.#address) : [''];
 			const levels = prefixes.map(prefix => contents.peek(prefix));
-			this.cubes.show(levels, at ?? [floor, 0, 0], contents.p);
+			if (this.#cubes) this.#cubes.show(levels, at ?? [floor, 0, 0], contents.p);
+			else this.#loadCubes();
 		}
 		this.tree.show(contents, this.#address);
 		this.reader.relink();
+	}
+
+	/** Only phexts with coordinates need them. The contents lead to the same scrolls. */
+	async #loadCubes() {
+		const module = await load('cubes.js').catch(() => null);
+		if (this.#cubes) return;
+		if (!module) return void setTimeout(() => this.#draw(), RETRY_MS);
+		this.#cubes = new module.Cubes(this.moves);
+		this.map.firstElementChild?.after(this.#cubes.element);
+		this.#draw();
 	}
 
 	async #loadTitles() {
@@ -279,29 +288,13 @@ export class PhextView {
 		}
 	}
 
-	/** @param {Change} change */
-	changed({p, coordinate: address, revision}) {
+	async #refresh() {
 		const contents = this.#contents;
-		if (!contents || p !== contents.p) return;
-		contents.change(address);
-		this.reader.changed(address, revision);
-		this.#refreshSoon();
-	}
-
-	#refreshSoon() {
-		this.#refresh ||= window.setTimeout(async () => {
-			const start = performance.now();
-			const contents = this.#contents;
-			// Without an answer, the old counts stay until the next change.
-			const wasEmpty = contents?.peek('')?.groups.length === 0;
-			await contents?.refresh().catch(() => {});
-			if (wasEmpty && contents === this.#contents) this.#leaveEmptyOrigin(contents);
-			if (contents === this.#contents) await this.#loadTitles();
-			this.reader.document?.resolveLinks();
-			this.#pause = Math.max(REFRESH_MS, REFRESH_REST * (performance.now() - start));
-			this.#refresh = 0;
-			if (this.#contents?.hasChanged) this.#refreshSoon();
-		}, this.#pause);
+		const wasEmpty = contents?.peek('')?.groups.length === 0;
+		await contents?.refresh();
+		if (!contents || contents !== this.#contents) return;
+		if (wasEmpty) this.#leaveEmptyOrigin(contents);
+		await this.#loadTitles();
 	}
 
 	/** An empty phext opens at its origin, and then at its first scroll. @param {Contents} contents */

@@ -4,7 +4,7 @@
 // bound to the address and the revision from which it was rendered.
 
 import {perform} from './action.js';
-import {isCanvas, isNoteName, nameOf, originalOf} from './address.js';
+import {coordinate, isCanvas, isNoteName, nameOf, ORIGIN, originalOf} from './address.js';
 import {Refusal} from './client.js';
 import {button, bytes, failed, h, note, replace, span, time, tool, update} from './dom.js';
 import {load} from './load.js';
@@ -42,7 +42,7 @@ export class Reader {
 	/** The user's choice for this scroll; otherwise its name and text decide. @type {boolean | null} */
 	#isRendered = null;
 	/** Tasks that are being saved, one after the other. */
-	#ticking = {count: 0, done: Promise.resolve()};
+	#ticking = Promise.resolve();
 	/** @type {TextView | null} */
 	document = null;
 	/** The newest version. @type {Scroll | null} */
@@ -53,6 +53,11 @@ export class Reader {
 	/** @type {HTMLElement | null} */
 	#backlinks = null;
 	#backlinksAskedAt = 0;
+	#searching = new AbortController();
+	/** Ends with the last request for the text. */
+	#loaded = Promise.resolve();
+	/** What has changed since the text was shown: the scroll's last revision, and its embeds. */
+	#changed = {revision: 0, hasEmbeds: false};
 	#mayWrite = false;
 
 	/** @param {App} app @param {() => Files} files */
@@ -66,6 +71,11 @@ export class Reader {
 		this.body = h('div', {class: 'text', tabindex: 0, role: 'region', 'aria-label': 'Text'});
 		this.element = h('article', {}, this.body, this.facts);
 		app.drafts.left = (from, to) => this.#editorLeft(from, to);
+		const element = this.body;
+		app.state.follow({element, concerns: it => this.#outdate(it), refresh: () => this.#refresh()});
+		// Any note may have gained or lost a link, and a new name can capture one.
+		const concerns = (/** @type {Change} */ {p}) => p === this.#note.p;
+		app.state.follow({element, concerns, refresh: () => this.#loadBacklinks(this.#backlinks)});
 	}
 
 	get isEditing() {
@@ -99,6 +109,7 @@ export class Reader {
 		this.#dropHistory();
 		this.#isRendered = null;
 		this.#backlinks = null;
+		this.#changed = {revision: 0, hasEmbeds: false};
 	}
 
 	/**
@@ -120,16 +131,22 @@ export class Reader {
 		if (at && !this.#history && wanted === this.#note) await this.openHistory(Number(at));
 	}
 
-	/** Another writer has changed a scroll of the phext. @param {string} address @param {number} revision */
-	changed(address, revision) {
-		if (this.isEditing || this.#ticking.count || this.#note === NOWHERE) return;
-		const isOwn = address === this.#note.address;
-		if (
-			isOwn
-				? revision > (this.#scroll?.revision ?? 0)
-				: this.document?.embedded.addresses.has(address)
-		)
-			this.#reload();
+	/** Notes a change. Returns whether the text or its links may depend on it. @param {Change} change */
+	#outdate({p, coordinate: address, revision}) {
+		if (p !== this.#note.p) return false;
+		if (address === this.#note.address) this.#changed.revision = revision;
+		else if (this.document?.embedded.addresses.has(address)) this.#changed.hasEmbeds = true;
+		return true;
+	}
+
+	async #refresh() {
+		await Promise.all([this.#ticking, this.#loaded]);
+		if (this.isEditing || this.#note === NOWHERE) return;
+		const {revision, hasEmbeds} = this.#changed;
+		this.#changed = {revision: 0, hasEmbeds: false};
+		if (hasEmbeds || revision > (this.#scroll?.revision ?? 0)) await this.#reload();
+		await this.#loaded;
+		await this.document?.resolveLinks();
 	}
 
 	/** Shows the scroll's present state, in the text and in the open history. */
@@ -152,7 +169,13 @@ export class Reader {
 	}
 
 	/** @param {string} at @param {boolean} [isCompared] with the newest version */
-	async #load(at, isCompared) {
+	#load(at, isCompared) {
+		this.#loaded = this.#fetch(at, isCompared);
+		return this.#loaded;
+	}
+
+	/** @param {string} at @param {boolean} [isCompared] */
+	async #fetch(at, isCompared) {
 		this.#loading.abort();
 		this.#loading = new AbortController();
 		const [{signal}, wanted] = [this.#loading, this.#note];
@@ -162,7 +185,11 @@ export class Reader {
 				readScroll(this.#client, wanted, {at, signal}),
 				this.#app.permissions.mayWrite(wanted.p, wanted.address)
 			]);
+			const {p, address} = wanted;
+			const mayBeTitle = !scroll.revision && !at && !this.#shown.scroll && !coordinate(address);
+			const meant = mayBeTitle && (await this.#contents?.shownAs(address));
 			if (signal.aborted) return;
+			if (meant && this.element.isConnected) return this.#app.go({p, address: meant}, 'replace');
 			this.#mayWrite = mayWrite;
 			if (!at) this.#scroll = scroll;
 			await this.#render(scroll, Boolean(at));
@@ -183,7 +210,7 @@ export class Reader {
 
 	/** @param {Scroll} scroll @param {boolean} isOld */
 	async #render(scroll, isOld) {
-		const {text, isCut, size, revision, modified, ttl, type} = scroll;
+		const {text, isCut, size, revision, type} = scroll;
 		const [own, known] = [this.#note, this.#contents?.known ?? new Set()];
 		const {p, address} = own;
 		const isNew = !this.#shown.scroll;
@@ -231,18 +258,7 @@ export class Reader {
 			tool('history', 'History', () => this.openHistory(), {class: 'named'}),
 			revision > 0 && tool('more', 'More actions', () => this.menu())
 		);
-		const facts = [
-			type,
-			bytes(size),
-			`revision ${revision}`,
-			modified && time(modified),
-			ttl && `expires in ${span(Number(ttl))}`
-		];
-		replace(
-			this.facts,
-			h('bdi', {}, address),
-			...(revision ? facts : []).map(fact => fact && h('span', {}, fact))
-		);
+		this.#showFacts(scroll);
 		const cut = `These are the first ${bytes(CUT_BYTES)} of ${bytes(size)}. `;
 		const whole = button('Download all of it', () =>
 			this.#download(own, isOld ? revision : undefined)
@@ -274,6 +290,22 @@ export class Reader {
 		this.#wanted = {find, heading: ''};
 		if (heading) await view.reveal(heading);
 		await view.mark(find.split('\n').filter(Boolean));
+	}
+
+	/** @param {Scroll} scroll */
+	#showFacts({type, size, revision, modified, ttl}) {
+		const facts = [
+			type,
+			bytes(size),
+			`revision ${revision}`,
+			modified && time(modified),
+			ttl && `expires in ${span(Number(ttl))}`
+		];
+		replace(
+			this.facts,
+			h('bdi', {}, this.#note.address),
+			...(revision ? facts : []).map(fact => fact && h('span', {}, fact))
+		);
 	}
 
 	/**
@@ -331,7 +363,10 @@ export class Reader {
 			create.className = '';
 		};
 		movedAway(this.#client, from).then(show, () => {});
-		return note(title, hint, this.#mayWrite && create);
+		// An empty phext opens here, and a narrow window hides the buttons above the contents.
+		const begin = this.#mayWrite && from.address === ORIGIN ? this.#files().beginnings('') : [];
+		const bar = h('div', {class: 'bar narrow'}, ...begin.map(([name, act]) => button(name, act)));
+		return note(title, hint, this.#mayWrite && create, begin.length > 0 && bar);
 	}
 
 	/** Searches once for each scroll, and not for those that the user only passes. */
@@ -339,24 +374,32 @@ export class Reader {
 		if (this.#backlinks) return this.#backlinks;
 		const element = h('div', {}, h('p', {class: 'hint'}, 'Searching …'));
 		this.#backlinks = element;
-		const {p, address} = this.#note;
-		const find = async () => {
-			if (this.#backlinks !== element) return;
-			try {
-				const {backlinks} = await load('backlinks.js');
-				if (this.#backlinks === element) replace(element, await backlinks(this.#app, p, address));
-			} catch (error) {
-				if (!(error instanceof Refusal)) throw error;
-				replace(element, failed(error, find));
-			}
-		};
-		setTimeout(find, Date.now() - this.#backlinksAskedAt < PATIENCE_MS ? PATIENCE_MS : 0);
+		const wait = Date.now() - this.#backlinksAskedAt < PATIENCE_MS ? PATIENCE_MS : 0;
+		setTimeout(() => this.#loadBacklinks(element), wait);
 		this.#backlinksAskedAt = Date.now();
 		return element;
 	}
 
+	/** @param {HTMLElement | null} element */
+	async #loadBacklinks(element) {
+		if (!element || element !== this.#backlinks) return;
+		this.#searching.abort();
+		this.#searching = new AbortController();
+		const [own, {signal}] = [this.#note, this.#searching];
+		try {
+			await (await load('backlinks.js')).showBacklinks(this.#app, own, element, signal);
+		} catch (error) {
+			if (signal.aborted) return;
+			if (!(error instanceof Refusal)) throw error;
+			replace(
+				element,
+				failed(error, () => this.#loadBacklinks(element))
+			);
+		}
+	}
+
 	async toggleSource() {
-		await this.#ticking.done;
+		await this.#ticking;
 		const {scroll, isOld} = this.#shown;
 		if (!scroll || !this.body.isConnected) return;
 		this.#isRendered = !this.document?.content.matches('.markdown');
@@ -393,11 +436,12 @@ export class Reader {
 			if (!revision && !(await mergeScroll(client, own, scroll.revision, text)))
 				throw new Refusal(412, 'Not saved, because the note has changed or moved.');
 			Object.assign(scroll, {revision: revision || scroll.revision, text});
+			if (!revision) return;
+			scroll.modified = new Date().toISOString();
+			if (scroll === this.#shown.scroll) this.#showFacts(scroll);
 		};
-		this.#ticking.count += 1;
-		this.#ticking.done = this.#ticking.done.then(async () => {
+		this.#ticking = this.#ticking.then(async () => {
 			await perform(`Task in ${own.address}`, save);
-			this.#ticking.count -= 1;
 			const isStale = !isShownRight || this.#history || scroll !== this.#shown.scroll;
 			if (isStale && isSameNote(own, this.#note) && !this.isEditing) this.#reload();
 		});
@@ -428,8 +472,10 @@ export class Reader {
 	#showEditor(editor) {
 		this.#loading.abort();
 		// Whatever the editor ends with, the text behind it may be outdated by then.
-		this.#scroll = null;
+		[this.#scroll, this.#backlinks] = [null, null];
 		this.#shown = {...this.#shown};
+		// The save finds out, too.
+		editor.catchUp().catch(() => {});
 		this.#blank();
 		this.tools.hidden = true;
 		this.element.replaceChildren(editor.element);

@@ -117,7 +117,10 @@ const WORDS = {
 	'no-tenant': ({name}) => `There is no tenant ${name}.`,
 	'no-node': 'This node is no longer in the cluster.',
 	'no-shard': 'There is no shard with this number.',
-	'no-zone': ({detail}) => detail.replace('home_zone must be', 'Enter'),
+	'no-zone': ({detail}) =>
+		detail
+			.replace(/.*: choose/, 'No node is in this zone. Choose')
+			.replace(/.*no node has one.*/, 'No node has a zone. Leave the field empty'),
 	'target-exists': ({name}) => `${name} already exists. Choose another name.`,
 	'into-itself': 'A folder cannot move into itself.',
 	'invalid-target': 'A path can only move to a path, and a coordinate to one of the same length.',
@@ -140,7 +143,8 @@ const WORDS = {
 				: NO_ADDRESS,
 	pattern: NO_ADDRESS,
 	'phext-name': 'A phext needs a short name without control characters.',
-	'changed-later': ({name}) => `${name} has changed again since then. Use its history instead.`,
+	'changed-later': ({name}) =>
+		`${name} has changed again since then. Its history has the earlier versions.`,
 	'links-not-updated': ({detail, name}) => {
 		const cause = /cannot express/.test(detail)
 			? `A wiki link in ${name} cannot hold #, | or brackets. Choose another name`
@@ -163,8 +167,9 @@ const WORDS = {
 	'slow-body': 'The connection is too slow.',
 	garbled: 'The cluster gave an invalid answer. Tell the operator.',
 	'not-found': 'The server does not know this request. Reload the page.',
-	json: 'A number is too large, or must be a whole number.',
+	json: 'The server cannot read this request. Reload the page.',
 	'parameter to': NO_ADDRESS,
+	'parameter quota_mb': 'Enter a smaller quota.',
 	'parameter shard': 'Enter the number of a shard.',
 	'parameter at': NO_TIME,
 	'parameter expires_at': 'The key must expire in the future.',
@@ -175,6 +180,13 @@ const WORDS = {
 			: 'An id has up to 63 lowercase letters, digits, - and _, and begins with a letter or digit.',
 	cancelled: 'The rest was cancelled.'
 };
+
+/** A message up to its advice for terminals and programs. @param {string} detail */
+function withoutCommands(detail) {
+	const clauses = detail.split(/(?<=[.;:]) /);
+	const advice = clauses.findIndex(clause => /(^|\W)--[a-z]|`ranch |\w=true/.test(clause));
+	return advice > 0 ? clauses.slice(0, advice).join(' ').replace(/[;:]$/, '') : detail;
+}
 
 /**
  * A message for a person. An error that the table lacks keeps the API's words.
@@ -189,7 +201,10 @@ export function reword(code, detail, {field = '', retryAfter = 0} = {}) {
 		const done = plural(Number(changed), 'note');
 		return `Stopped after ${done}. ${reword(code, cause, {field, retryAfter})}`;
 	}
-	const words = WORDS[`${code} ${field}`] ?? WORDS[code] ?? detail.replace(/^[A-Z][\w ]+: /, '');
+	const own = detail.replace(/^[A-Z][\w ]+: /, '');
+	// The error of a search quotes what the user has typed.
+	const words =
+		WORDS[`${code} ${field}`] ?? WORDS[code] ?? (code === 'search' ? own : withoutCommands(own));
 	if (typeof words === 'string') return sentence(words);
 	const text = words({
 		detail,
@@ -216,8 +231,10 @@ export async function refusalOf(response) {
 			problem.detail = '';
 		}
 	}
-	const {field, revision} = problem;
+	const {revision} = problem;
 	let detail = problem.detail ?? problem.title;
+	// A form has a box for this parameter.
+	const field = detail?.includes('force=true') ? 'force' : problem.field;
 	if (!detail || detail.startsWith('<')) detail = `The server answered ${response.status}`;
 	const message = reword(code, detail, {field, retryAfter});
 	return new Refusal(response.status, message, {retryAfter, revision, code, field, detail});

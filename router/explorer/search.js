@@ -2,7 +2,7 @@
 
 import {coordinate, folderOf, show, titleOf} from './address.js';
 import {Refusal} from './client.js';
-import {button, failed, h, icon, plural, replace} from './dom.js';
+import {button, failed, h, icon, plural, replace, update} from './dom.js';
 import {asNote, faultOf} from './names.js';
 import {tagPattern} from './properties.js';
 import {colored} from './start.js';
@@ -25,6 +25,11 @@ export class SearchView {
 	#app;
 	#loading = new AbortController();
 	#found = 0;
+	/** Repeats the search on the screen, unless the user has asked for further pages. */
+	#repeat = /** @type {(() => unknown) | null} */ (null);
+	#repeating = new AbortController();
+	/** The phext that is searched; '' for all. */
+	#p = '';
 
 	/** @param {App} app */
 	constructor(app) {
@@ -44,6 +49,11 @@ export class SearchView {
 			this.results,
 			this.more
 		);
+		app.state.follow({
+			element: this.element,
+			concerns: ({p}) => !this.#p || p === this.#p,
+			refresh: () => this.#repeat?.()
+		});
 	}
 
 	/** @param {Route} route */
@@ -87,9 +97,10 @@ export class SearchView {
 		this.#loading.abort();
 		const loading = new AbortController();
 		this.#loading = loading;
-		this.#found = 0;
+		[this.#p, this.#repeat] = [p, null];
 		const [, tag] = /^\s*tag:#?(\S+)\s*$/.exec(q) ?? [];
-		this.naming = this.#showNames(params.re || tag ? '' : q.trim(), p, loading.signal);
+		const name = params.re || tag ? '' : q.trim();
+		this.naming = this.#showNames(name, p, loading.signal);
 		if (!q.trim()) {
 			replace(this.more);
 			const hints = ['a name', 'words', '"a phrase"', '-without', 'tag:name'].map(hint =>
@@ -107,12 +118,17 @@ export class SearchView {
 		const isRanked = query === words && !params.case && !order && !/(^|\s)-[^\s-]/.test(q);
 		const similar = isRanked && least ? {match: 'any', min_similarity: least} : {};
 		if (!isRanked || least) this.similar.hidden = !isRanked;
-		await this.#load(
-			{...query, ...similar, case: params.case, p, order, limit: PAGE},
-			facts,
-			loading.signal,
-			''
-		);
+		const whole = {...query, ...similar, case: params.case, p, order, limit: PAGE};
+		replace(facts, 'Searching …');
+		const first = this.#load(whole, facts, loading.signal, '');
+		this.#repeat = async () => {
+			await first;
+			if (loading !== this.#loading || !this.#repeat) return;
+			const {signal} = this.#repeating;
+			const both = AbortSignal.any([signal, loading.signal]);
+			await Promise.all([this.#showNames(name, p, both), this.#load(whole, facts, both, '')]);
+		};
+		await first;
 	}
 
 	/** Ends when the names are on the screen. */
@@ -121,7 +137,9 @@ export class SearchView {
 	/** @param {string} q @param {string} p @param {AbortSignal} signal */
 	async #showNames(q, p, signal) {
 		const app = this.#app;
-		const phexts = !q ? [] : p ? [p] : (await app.phexts()).slice(0, PHEXTS_MAX);
+		const firstNames = (/** @type {PhextPage} */ {results}) =>
+			results.slice(0, PHEXTS_MAX).map(phext => phext.p);
+		const phexts = !q ? [] : p ? [p] : await app.state.phexts().then(firstNames, () => []);
 		const all = phexts.map(app.names);
 		await Promise.allSettled(all.map(names => names.load()));
 		if (signal.aborted) return;
@@ -153,7 +171,7 @@ export class SearchView {
 				h('a', {href: app.href(p, address), class: 'create'}, icon('plus'), `New note “${q}”`)
 			);
 		}
-		replace(this.named, ...rows.map(row => h('li', {}, row)));
+		update(this.named, ...rows.map(row => h('li', {}, row)));
 		if (p && !at && !best.length && q.length > 1) await this.#showAliases(q, p, signal);
 	}
 
@@ -187,13 +205,13 @@ export class SearchView {
 	 * @returns {Promise<void>}
 	 */
 	async #load(query, facts, signal, after) {
-		replace(facts, 'Searching …');
+		if (after) replace(facts, 'Searching …');
 		try {
 			const answer = await this.#app.client.json('search', {params: {...query, after}, signal});
 			const rows = answer.results.map((/** @type {Result} */ result) => this.#row(result));
 			if (after) this.results.append(...rows);
-			else replace(this.results, ...rows);
-			this.#found += rows.length;
+			else update(this.results, ...rows);
+			this.#found = (after ? this.#found : 0) + rows.length;
 			const {next, complete, meaning} = answer;
 			if (meaning?.used) this.similar.hidden = false;
 			replace(
@@ -205,7 +223,12 @@ export class SearchView {
 			// A search that ran out of time goes on by itself until it has something to show.
 			if (next && complete === false && !this.#found) return load();
 			const name = complete === false ? 'Continue the search' : 'More results';
-			replace(this.more, next && button(name, load));
+			const turnPage = () => {
+				this.#repeating.abort();
+				[this.#repeat, this.#repeating] = [null, new AbortController()];
+				this.#load(query, facts, this.#loading.signal, next);
+			};
+			replace(this.more, next && button(name, turnPage));
 			if (!this.#found) {
 				const hint = query.min_similarity
 					? 'No text is that similar. Try other words, or a lower similarity.'

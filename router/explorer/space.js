@@ -11,8 +11,6 @@ import {Scene} from './scene.js';
 import {colored} from './start.js';
 
 const PREVIEW_BYTES = 2000;
-/** Minimum time between two updates after changes by others, in milliseconds. */
-const REFRESH_MS = 1500;
 /** The magnifications at which a zoom leaves the cube, and enters the chosen cell. */
 const [SCALE_MIN, SCALE_MAX] = [0.65, 2.6];
 /** The rotation for a pixel of a drag, and for a key, in radians. */
@@ -66,16 +64,12 @@ export class SpaceView {
 	#loading = new AbortController();
 	/** @type {Route | null} */
 	#route = null;
-	/** The tenant and phext on the screen. */
-	#owner = '';
 	/** @type {Contents | null} */
 	#contents = null;
 	/** The cube that was last shown at each depth. @type {{ prefix: string, region: Region }[]} */
 	#regions = [];
 	/** @type {Sight | null} */
 	#sight = null;
-	#refresh = 0;
-	#isStale = false;
 
 	/** @param {App} app */
 	constructor(app) {
@@ -129,6 +123,11 @@ export class SpaceView {
 			if (scene.hovered !== (group ?? '')) scene.redraw();
 			scene.hovered = group ?? '';
 		};
+		app.state.follow({
+			element: this.element,
+			concerns: change => this.#outdate(change),
+			refresh: () => this.#route && this.show(this.#route)
+		});
 	}
 
 	get #depth() {
@@ -142,8 +141,7 @@ export class SpaceView {
 		const {signal} = this.#loading;
 		const {p, address} = route;
 		this.#route = route;
-		if (this.#owner !== `${client.scope} ${p}`) {
-			this.#owner = `${client.scope} ${p}`;
+		if (this.#contents?.p !== p) {
 			this.#contents = new Contents(client, p, () => this.#sight && this.#draw(this.#sight));
 			this.#regions = [];
 			this.#clear();
@@ -186,6 +184,11 @@ export class SpaceView {
 			const retry = () => signal.aborted || this.show(route);
 			replace(this.problem, failed(error, retry));
 		}
+	}
+
+	/** Forgets the phext. */
+	clear() {
+		this.#contents = null;
 	}
 
 	/** Cancels pending requests. */
@@ -421,20 +424,10 @@ export class SpaceView {
 	}
 
 	/** @param {Change} change */
-	changed({p, coordinate}) {
-		if (p !== this.#contents?.p || !numbers(coordinate)) return;
+	#outdate({p, coordinate}) {
+		if (p !== this.#contents?.p || !numbers(coordinate)) return false;
 		this.#contents.titles.delete(coordinate);
-		this.#isStale = true;
-		this.#refreshSoon();
-	}
-
-	#refreshSoon() {
-		this.#refresh ||= window.setTimeout(async () => {
-			this.#regions = [];
-			this.#isStale = false;
-			if (this.element.isConnected && this.#route) await this.show(this.#route);
-			this.#refresh = 0;
-			if (this.#isStale) this.#refreshSoon();
-		}, REFRESH_MS);
+		this.#regions = [];
+		return true;
 	}
 }

@@ -5,14 +5,14 @@ import {encode, numbers} from './address.js';
 import {Refusal} from './client.js';
 import {button, bytes, count, failed, h, note, plural, replace, time, update} from './dom.js';
 import {load} from './load.js';
+import {menu} from './menu.js';
 import {format} from './route.js';
+import {PHEXTS_PAGE} from './state.js';
+import {acceptDrops, choose} from './upload.js';
 
 /** Why a scroll is gone, by the cause of its deletion. @type {Record<string, string>} */
 const GONE = {move: 'moved away', expiry: 'expired'};
-const PAGE = 300;
 const CHANGES_MAX = 40;
-const REFRESH_MS = 4000;
-const BURST_MS = 50;
 
 /** An address with its arms in their colours. @param {string} address */
 export function colored(address) {
@@ -34,13 +34,14 @@ export class StartView {
 	#hasMore = false;
 	/** @type {Order} */
 	#order = 'name';
-	#refresh = 0;
-	#drawing = 0;
-	/** Whether the phexts of the page's tenant are shown, and its changes followed. */
-	isLoaded = false;
+	/** The pages of phexts that the user has asked for. */
+	#pages = 1;
+	/** Numbers the requests for phexts, to ignore late responses. */
+	#loads = 0;
 	/** Numbers the tenants that were shown, to ignore late responses. */
 	#turn = 0;
-	#mayWrite = false;
+	/** Null until it is known. @type {boolean | null} */
+	#mayWrite = null;
 	/** The names of keys, by scope and id. @type {Map<string, string>} */
 	#authors = new Map();
 	/** The keys that the server lists, newest first. @type {string[]} */
@@ -53,7 +54,14 @@ export class StartView {
 		this.list = h('div', {class: 'phexts'});
 		this.changes = h('ol', {class: 'changes'});
 		const create = button('New phext', () => app.goTo(), {class: 'primary'});
-		const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, create);
+		this.upload = button('Upload', () =>
+			menu(this.upload, 'Upload', [
+				['Upload files', () => choose(app, '', '', false)],
+				['Upload a folder', () => choose(app, '', '', true)]
+			])
+		);
+		const actions = h('div', {class: 'bar'}, this.upload, create);
+		const head = h('header', {}, h('h1', {}, 'Phexts'), this.summary, actions);
 		const undoKey = () => this.#undoKey('');
 		this.undoKey = button('Undo a key’s changes…', undoKey, {hidden: true});
 		const recent = h(
@@ -63,39 +71,27 @@ export class StartView {
 			this.changes
 		);
 		this.element = h('main', {class: 'start'}, h('section', {}, head, this.list), recent);
+		acceptDrops(app, this.element, () => (this.#mayWrite === false ? null : {p: '', folder: ''}));
+		app.state.follow({element: this.list, concerns: () => true, refresh: () => this.#load()});
+		app.state.followRecent(this.changes, () => this.#drawChanges());
 	}
 
-	/** Forgets the previous tenant. */
+	/** Forgets the tenant. */
 	clear() {
 		this.#turn += 1;
-		this.isLoaded = false;
-		[this.#phexts, this.#keyIds] = [[], []];
+		this.#loads += 1;
+		[this.#phexts, this.#keyIds, this.#pages] = [[], [], 1];
 		for (const element of [this.summary, this.list, this.changes]) replace(element);
-	}
-
-	/** Loads the phexts, and begins to follow the changes of a tenant that was not shown before. */
-	async load() {
-		const turn = this.#turn;
-		if (!this.isLoaded && !this.list.querySelector('.note button')) {
-			replace(this.list, note('Loading …'));
-		}
-		await this.#load();
-		if (this.isLoaded || turn !== this.#turn) return;
-		this.isLoaded = true;
-		this.#app.watch.start(
-			this.#phexts.reduce((max, {revision}) => Math.max(max, revision ?? 0), 0)
-		);
-	}
-
-	get names() {
-		return this.#phexts.map(({p}) => p);
 	}
 
 	async show() {
 		const [{client}, turn] = [this.#app, this.#turn];
+		if (client.role === 'admin' && !client.tenant) return;
+		if (!this.list.firstChild) replace(this.list, note('Loading …'));
 		try {
-			await this.load();
+			await this.#load();
 			this.#mayWrite = await this.#app.permissions.mayWrite('');
+			this.upload.hidden = !this.#mayWrite;
 			await this.#loadAuthors();
 		} catch (error) {
 			if (!(error instanceof Refusal)) throw error;
@@ -108,14 +104,19 @@ export class StartView {
 		this.#drawChanges();
 	}
 
-	/** @param {string} [after] */
-	async #load(after) {
-		const limit = after ? PAGE : Math.max(PAGE, this.#phexts.length);
-		const turn = this.#turn;
-		const answer = await this.#app.client.json('phexts', {params: {limit, after}});
-		if (turn !== this.#turn) return;
-		this.#phexts = after ? this.#phexts.concat(answer.results) : answer.results;
-		this.#hasMore = Boolean(answer.next);
+	async #load() {
+		const {client, state} = this.#app;
+		this.#loads += 1;
+		const turn = this.#loads;
+		let {results, next} = await state.phexts();
+		for (let page = 1; next && page < this.#pages; page += 1) {
+			const more = await client.json('phexts', {
+				params: {limit: PHEXTS_PAGE, after: results.at(-1)?.p}
+			});
+			[results, next] = [results.concat(more.results), more.next];
+		}
+		if (turn !== this.#loads) return;
+		[this.#phexts, this.#hasMore] = [results, Boolean(next)];
 		this.#draw();
 	}
 
@@ -178,7 +179,10 @@ export class StartView {
 			);
 		});
 		const table = h('table', {}, h('thead', {}, h('tr', {}, ...head)), h('tbody', {}, ...rows));
-		const more = () => perform('More phexts', () => this.#load(this.#phexts.at(-1)?.p));
+		const more = () => {
+			this.#pages += 1;
+			perform('More phexts', () => this.#load());
+		};
 		update(this.list, table, this.#hasMore && button('More phexts', more));
 	}
 
@@ -220,10 +224,10 @@ export class StartView {
 
 	/** @param {string} by the key to begin with, if any */
 	#undoKey(by) {
-		const [{client, watch}, turn] = [this.#app, this.#turn];
+		const [{client, state}, turn] = [this.#app, this.#turn];
 		return perform('Undo', async () => {
 			const [{undoKey}] = await Promise.all([load('undo.js'), this.#loadAuthors()]);
-			const ids = [...watch.recent.flatMap(change => change.key_id ?? []), ...this.#keyIds];
+			const ids = [...state.recent.flatMap(change => change.key_id ?? []), ...this.#keyIds];
 			const options = ids.map(id => {
 				const name = this.#authors.get(`${client.scope} ${id}`) ?? id;
 				return [id, name === id ? id : `${name} (${id})`];
@@ -244,9 +248,9 @@ export class StartView {
 	}
 
 	#drawChanges() {
-		const {watch, client} = this.#app;
+		const {state, client} = this.#app;
 		const {tenant} = client;
-		const items = watch.recent.slice(0, CHANGES_MAX).map(change => {
+		const items = state.recent.slice(0, CHANGES_MAX).map(change => {
 			const {p, coordinate: address, op} = change;
 			const what = op === 'delete' ? (GONE[change.cause ?? ''] ?? 'deleted') : bytes(change.bytes);
 			const link = h(
@@ -266,24 +270,12 @@ export class StartView {
 				h('span', {}, what),
 				time(change.modified),
 				h('span', {class: 'author', title: change.key_id}, author && 'by ', h('bdi', {}, author)),
-				this.#mayWrite && change.cause !== 'expiry' && button('Undo…', undo, props)
+				!!this.#mayWrite && change.cause !== 'expiry' && button('Undo…', undo, props)
 			);
 		});
-		const hasKeys = this.#keyIds.length > 0 || watch.recent.some(change => change.key_id);
+		const hasKeys = this.#keyIds.length > 0 || state.recent.some(change => change.key_id);
 		this.undoKey.hidden = !this.#mayWrite || !hasKeys;
-		const hint = watch.problem || (!items.length && 'Changes appear here as they happen.');
+		const hint = state.problem || (!items.length && 'Changes appear here as they happen.');
 		update(this.changes, hint && h('li', {class: 'none'}, hint), ...items);
-	}
-
-	changed() {
-		// Changes come in bursts.
-		this.#drawing ||= window.setTimeout(() => {
-			this.#drawing = 0;
-			this.#drawChanges();
-		}, BURST_MS);
-		this.#refresh ||= window.setTimeout(() => {
-			this.#refresh = 0;
-			if (this.element.isConnected) this.#load().catch(() => {});
-		}, REFRESH_MS);
 	}
 }

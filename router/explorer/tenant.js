@@ -11,8 +11,12 @@ const LIMITS = {
 	quota_mb: 'Quota in MiB',
 	rate_per_s: 'Calls per second',
 	calls_per_day: 'Calls per day',
-	weight: 'Weight under load'
+	weight: 'Weight under load',
+	child_keys_per_hour: 'New child keys per hour',
+	child_keys_max: 'Valid child keys'
 };
+const FRACTIONAL = ['quota_mb', 'rate_per_s'];
+const EMPTY = 'An empty field means no limit, a weight of 1, or 100 child keys.';
 
 /** @param {any} [tenant] */
 const limitFields = tenant =>
@@ -20,11 +24,12 @@ const limitFields = tenant =>
 		name,
 		label,
 		type: 'number',
+		isWhole: !FRACTIONAL.includes(name),
 		value: tenant?.[name]
 	}));
 
 /**
- * The limits in a form that differ from those of a tenant. An empty field is no limit.
+ * The limits in a form that differ from those of a tenant. An empty field resets its limit.
  * @param {Values} values
  * @param {any} [tenant]
  */
@@ -37,9 +42,10 @@ function changedLimits(values, tenant) {
 
 /** @param {ClusterView} view */
 export function addTenant(view) {
-	const hint = 'Lowercase letters, digits, - and _. Empty limits below mean no limit.';
+	const hint = 'Lowercase letters, digits, - and _.';
 	ask({
 		title: 'Add a tenant',
+		text: EMPTY,
 		fields: [{name: 'tenant_id', label: 'Id', required: true, hint}, ...limitFields()],
 		action: 'Add',
 		run: async ({tenant_id: id = '', ...values}, job) => {
@@ -150,6 +156,7 @@ export class TenantPage {
 			name: 'shard',
 			label: 'To shard',
 			type: 'number',
+			isWhole: true,
 			required: true,
 			hint: `It is on shard ${this.#tenant.shard} of ${view.status.cluster.shards.length}.`
 		});
@@ -166,7 +173,7 @@ export class TenantPage {
 			const label = 'Force a lower quota that drops earlier versions';
 			return {
 				title: `Limits of ${id}`,
-				text: 'An empty field means no limit.',
+				text: EMPTY,
 				fields: [...limitFields(before), {name: 'force', label, type: 'checkbox'}],
 				action: 'Save'
 			};
@@ -181,7 +188,7 @@ export class TenantPage {
 			'Delete',
 			() => ({
 				title: `Delete ${id}`,
-				text: 'This erases all its notes, their history and its keys.',
+				text: 'This erases all its notes, their history and its keys. It cannot be undone.',
 				fields: [
 					{name: 'force', label: 'Even if its archive has failed or is outdated', type: 'checkbox'}
 				],
@@ -213,7 +220,7 @@ export class TenantPage {
 				move
 					? this.#action(
 							'Cancel the move',
-							() => ({title: `Cancel the move of ${id}`}),
+							() => ({title: `Cancel the move of ${id}`, dismissal: 'Keep moving'}),
 							() => ['DELETE', '/move']
 						)
 					: this.#action(
@@ -269,7 +276,11 @@ export class TenantPage {
 			h(
 				'div',
 				{class: 'row'},
-				figure('Stored', stats ? bytes(stats.storage_used_bytes) : '–', limit('quota_mb', 'MiB')),
+				figure(
+					'Stored',
+					stats ? bytes(stats.storage_used_bytes, true) : '–',
+					limit('quota_mb', 'MiB')
+				),
 				figure(
 					'Scrolls',
 					stats ? count(stats.scrolls) : '–',

@@ -101,11 +101,11 @@ export class TenantList {
 			const {storage_bytes: stored, quota_bytes: quota} = tenant;
 			const known = tenant.status === 'purging' ? 'deleting' : tenant.status;
 			const status = this.#error || this.#view.isStale ? 'unknown' : known;
-			const isKnown = stored !== null;
+			const [isKnown, size] = [stored !== null, bytes(stored ?? 0, true)];
 			return [
 				this.#link(tenant.tenant_id),
 				h('span', {class: `tag ${status}`}, status),
-				isKnown ? (quota ? meter(stored / quota, bytes(stored), true) : bytes(stored)) : null,
+				isKnown ? (quota ? meter(stored / quota, size, true) : size) : null,
 				quota === null ? null : `${count(quota / 2 ** 20)} MiB`,
 				isKnown ? count(tenant.scrolls) : null,
 				isKnown ? count(tenant.calls_today) : null,

@@ -10,7 +10,7 @@ const upload = (app, p, folder, files) =>
 
 /**
  * @param {App} app
- * @param {string} p
+ * @param {string} p '' to ask for it
  * @param {string} folder
  * @param {boolean} webkitdirectory whether to choose a folder
  */
@@ -28,8 +28,30 @@ export function choose(app, p, folder, webkitdirectory) {
 	input.click();
 }
 
+/**
+ * Uploads the files that are dropped on an element.
+ * @param {App} app
+ * @param {HTMLElement} element
+ * @param {(event: DragEvent) => { p: string, folder: string } | null} placeOf null if the key can
+ *   only read
+ */
+export function acceptDrops(app, element, placeOf) {
+	element.ondragover = event => {
+		if (event.dataTransfer?.types.includes('Files')) event.preventDefault();
+	};
+	element.ondrop = event => {
+		if (!event.dataTransfer?.files.length) return;
+		event.preventDefault();
+		const place = placeOf(event);
+		if (!place) return app.say('Your key can only read.');
+		drop(app, place.p, place.folder, event.dataTransfer).catch(() =>
+			app.say('The files could not be read.')
+		);
+	};
+}
+
 /** @param {App} app @param {string} p @param {string} folder @param {DataTransfer} dropped */
-export async function drop(app, p, folder, dropped) {
+async function drop(app, p, folder, dropped) {
 	/** @type {Upload[]} */
 	const files = [];
 	/** @type {any[]} */

@@ -3,11 +3,12 @@
 
 import {Refusal} from './client.js';
 
-/** Changes that are kept for the start page. */
-const RECENT_MAX = 100;
 /** Silence after which the stream counts as broken: three bookmarks, in milliseconds. */
 const SILENCE_MS_MAX = 32_000;
-const PAUSE_MS_MAX = 10_000;
+/** The longest pause between two attempts, and between those that the server refuses, in ms. */
+const [PAUSE_MS_MAX, REFUSED_MS_MAX] = [10_000, 3000];
+/** Time for which the stream may lag behind a response before it is polled, in milliseconds. */
+const LAG_MS = 60;
 /** Revisions before the newest one whose changes are shown at first. */
 const REVISIONS_BACK = 200;
 
@@ -49,24 +50,20 @@ export async function* events(stream, heard) {
 
 export class Watch {
 	#client;
+	#listener;
 	#stop = new AbortController();
 	#wake = () => {};
-	/** Null until the tenant's revision is known. @type {number | null} */
+	/** Up to which the listener has all changes. Null until it is known. @type {number | null} */
 	#revision = null;
-	/** Newest first, each scroll once. @type {Change[]} */
-	recent = [];
+	/** Numbers the tenants, to ignore late responses. */
+	#turn = 0;
 	/** @type {'waiting' | 'live' | 'off'} */
-	state = 'off';
-	/** Why the server refuses the watch, which keeps trying. */
-	problem = '';
+	status = 'off';
 
-	/**
-	 * @param {Client} client
-	 * @param {(change: Change | null) => void} tell called with a change, or null for a new state
-	 */
-	constructor(client, tell) {
+	/** @param {Client} client @param {WatchListener} listener */
+	constructor(client, listener) {
 		this.#client = client;
-		this.tell = tell;
+		this.#listener = listener;
 		document.addEventListener('visibilitychange', () => {
 			if (document.hidden) this.#stop.abort();
 			else this.#wake();
@@ -86,21 +83,42 @@ export class Watch {
 		this.#stop.abort();
 		this.#stop = new AbortController();
 		this.#wake();
-		this.recent = [];
-		this.problem = '';
-		this.#set('off');
+		this.#turn += 1;
+		[this.#revision, this.status] = [null, 'off'];
 	}
 
 	/** Ends the pause before the next attempt, if the server has refused the last one. */
 	wake() {
-		if (this.state === 'off') this.#wake();
+		if (this.status === 'off') this.#wake();
 	}
 
-	/** @param {Watch['state']} state */
-	#set(state) {
-		if (state === this.state) return;
-		this.state = state;
-		this.tell(null);
+	/** Delivers the changes up to a revision, even if the stream is late. @param {number} revision */
+	async catchUp(revision) {
+		const turn = this.#turn;
+		const isBehind = () => turn === this.#turn && (this.#revision ?? revision) < revision;
+		if (this.status !== 'live') this.#wake();
+		else if (isBehind()) await new Promise(resolve => setTimeout(resolve, LAG_MS));
+		while (isBehind()) {
+			const from = this.#revision;
+			// The stream deals with failures.
+			const page = await this.#client.json('watch', {params: {from, wait: 0}}).catch(() => null);
+			if (!page || page.revision === from || turn !== this.#turn) return;
+			for (const change of page.changes) this.#advance(change.revision, change);
+			this.#advance(page.revision);
+		}
+	}
+
+	/** @param {number} revision @param {Change} [change] the stream and a poll may both have it */
+	#advance(revision, change) {
+		if (revision <= (this.#revision ?? 0)) return;
+		this.#revision = revision;
+		if (change) this.#listener.changed(change);
+	}
+
+	/** @param {Watch['status']} status @param {string} [problem] why the server refuses the watch */
+	#set(status, problem = '') {
+		this.status = status;
+		this.#listener.connected(status, problem);
 	}
 
 	/** @param {AbortController} first */
@@ -121,13 +139,13 @@ export class Watch {
 			if (refusal?.status === 410) this.#skipTo(refusal.revision ?? 0);
 			// A refusal may end, too: a disabled tenant can be enabled.
 			const isRefused = refusal && !refusal.isTemporary && refusal.status !== 410;
-			this.problem = (isRefused && refusal?.message) || '';
-			this.#set(isRefused ? 'off' : 'waiting');
+			if (isRefused) this.#set('off', refusal?.message);
+			else this.#set('waiting');
 			await new Promise(resolve => {
 				this.#wake = () => resolve(null);
 				if (!document.hidden) setTimeout(resolve, pause);
 			});
-			pause = Math.min(pause * 2, PAUSE_MS_MAX);
+			pause = Math.min(pause * 2, isRefused ? REFUSED_MS_MAX : PAUSE_MS_MAX);
 			if (this.#stop !== stop) return;
 			stop = new AbortController();
 			this.#stop = stop;
@@ -136,8 +154,8 @@ export class Watch {
 
 	/** Starts over, with the latest changes if the server still has them. @param {number} newest */
 	#skipTo(newest) {
-		this.recent = [];
 		this.#revision = this.#revision === before(newest) ? newest : before(newest);
+		this.#listener.skipped(newest);
 	}
 
 	/** Finds the revision after which the stream begins. @param {AbortSignal} signal */
@@ -153,8 +171,7 @@ export class Watch {
 		if (this.#revision) return;
 		// A watch from 0 omits the deletions, so it only supplies revision 1.
 		const {changes, revision} = await poll();
-		if (changes[0]?.revision === 1) this.#receive(changes[0]);
-		this.#revision = Math.min(1, revision);
+		this.#advance(Math.min(1, revision), changes[0]?.revision === 1 ? changes[0] : undefined);
 	}
 
 	/** @param {AbortController} stop @param {() => void} connected */
@@ -177,20 +194,10 @@ export class Watch {
 			for await (const event of events(response.body, heard)) {
 				if (stop.signal.aborted) return;
 				const data = JSON.parse(event.data);
-				if (typeof data.revision === 'number') this.#revision = data.revision;
-				if (event.name === 'change') this.#receive(data);
+				this.#advance(data.revision ?? 0, event.name === 'change' ? data : undefined);
 			}
 		} finally {
 			clearTimeout(timer);
 		}
-	}
-
-	/** @param {Change} change */
-	#receive(change) {
-		const others = this.recent.filter(
-			other => other.p !== change.p || other.coordinate !== change.coordinate
-		);
-		this.recent = [change, ...others].slice(0, RECENT_MAX);
-		this.tell(change);
 	}
 }

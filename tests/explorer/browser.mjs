@@ -1,20 +1,42 @@
-// Starts Debian's Chromium, and opens and checks pages.
+// Starts Debian's Chromium or Firefox, and opens and checks pages.
 
 import { execSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
-import { chromium } from 'playwright-core';
+import { chromium, firefox } from 'playwright-core';
 
 export const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data: blob:; " +
   "media-src blob:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const FILES = new URL('../../router/explorer/', import.meta.url);
 
-/** The browser in $CHROMIUM, or one on the PATH. The headless shell takes half the processor time. */
+/** @param {...string} names */
+const onPath = (...names) =>
+  execSync(names.map((name) => `command -v ${name}`).join(' || '), { encoding: 'utf8' }).trim();
+
+/** Drives an unpatched Firefox through WebDriver BiDi. */
+async function launchFirefox() {
+  const browser = await firefox.launch({
+    channel: 'moz-firefox',
+    executablePath: process.env.FIREFOX ?? onPath('firefox-esr', 'firefox'),
+    firefoxUserPrefs: { 'network.dns.disabled': true },
+  });
+  // Playwright sets the colour scheme of each context, with a command that Firefox 153 lacks. It has
+  // no option against that. The tests that run in Firefox choose no scheme.
+  const session = /** @type {any} */ (browser)._connection.toImpl(browser)._browserSession;
+  const send = session.send.bind(session);
+  session.send = async (/** @type {string} */ method, /** @type {unknown} */ params) =>
+    method === 'emulation.setMediaFeaturesOverride' ? {} : send(method, params);
+  return browser;
+}
+
+/**
+ * The browser in $CHROMIUM or $FIREFOX, or one on the PATH. Neither resolves names beyond loopback.
+ * Chromium's headless shell takes half the processor time.
+ */
 export function launch() {
-  const search = 'command -v chromium-headless-shell || command -v chromium';
-  const found = process.env.CHROMIUM ?? execSync(search, { encoding: 'utf8' }).trim();
+  if (process.env.EXPLORER_BROWSER === 'firefox') return launchFirefox();
   return chromium.launch({
-    executablePath: found,
+    executablePath: process.env.CHROMIUM ?? onPath('chromium-headless-shell', 'chromium'),
     args: [
       '--disable-gpu',
       '--disable-quic',
@@ -52,7 +74,7 @@ export async function newContext(browser, errors, options = {}) {
     if (!message.text().startsWith('Failed to load resource')) errors.push(message.text());
   });
   if (process.env.EXPLORER_CHECKOUT) {
-    await context.route(/^http:\/\/[^/]+\/(\w+\.\w+)?$/, (route) => {
+    await context.route(/^https?:\/\/[^/]+\/(\w+\.\w+)?$/, (route) => {
       const name = new URL(route.request().url()).pathname.slice(1) || 'index.html';
       const headers = { 'content-security-policy': POLICY };
       return route.fulfill({ path: new URL(name, FILES).pathname, headers });

@@ -24,7 +24,7 @@ test('a tenant from its creation to its deletion, by keyboard', { skip }, async 
   const { keyboard } = page;
   const newKey = async () => {
     const key = await page.getByRole('textbox', { name: 'Key' }).inputValue();
-    await keyboard.press('Escape');
+    await press(page, 'Close');
     return key;
   };
   await press(page, 'Add tenant');

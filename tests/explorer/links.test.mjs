@@ -147,6 +147,10 @@ test('a note in Latin-1 is named by its upload and by a rename', { skip }, async
   await page.getByLabel('Name', { exact: true }).fill('Oats');
   await click(page, 'Rename');
   await told(page, /could not update all links in Old.md/);
+  await page.locator('.tree [data-key="New.md"]').press('F2');
+  await page.getByLabel('Name', { exact: true }).fill('Newer');
+  await click(page, 'Rename');
+  await told(page, /^Moved New.md to Newer.md(Undo)?$/);
   await page.goto(`${ranch.url}#latin/Old.md`);
   await page.locator('.text').getByText('Süd [[Hay]]').waitFor();
 });

@@ -2,36 +2,27 @@
 // tenants have notes of the same names. Each typed word must end up in the note in which it was
 // typed, or still be on offer there, and must never appear anywhere else.
 //
-// The seed decides the steps, but not their timing. $EXPLORER_SEEDS lists other seeds.
+// In the end, the page must equal a freshly loaded one, apart from these drafts. The seed decides
+// the steps, but not their timing.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { signIn } from './browser.mjs';
+import { assertFresh } from './fresh.mjs';
 import { Owner } from './owners.mjs';
 import { until } from './ranch.mjs';
+import { generator, SEEDS } from './random.mjs';
 import { open, setUp, skip } from './real.mjs';
 
 /** @typedef {import('playwright-core').Page} Page */
 
-const SEEDS = (process.env.EXPLORER_SEEDS ?? '1 2').split(' ').map(Number);
 const STEPS = 90;
 const NOTES = ['a', 'b', 'c'];
 /** The longest delay of a response, and the longest pause between two steps, in milliseconds. */
 const [DELAY_MS_MAX, PAUSE_MS_MAX] = [250, 60];
 
 setUp(1, { nodes: 1 });
-
-/** Returns numbers below a limit. @param {number} seed */
-function generator(seed) {
-  let state = Math.imul(seed, 0x9e3779b1) | 1;
-  return (/** @type {number} */ limit) => {
-    state ^= state << 13;
-    state ^= state >>> 17;
-    state ^= state << 5;
-    return (state >>> 0) % limit;
-  };
-}
 
 /** The words in a text. A word names its tenant and its note. @param {string} text */
 const wordsIn = (text) => [...text.matchAll(/owner\d+_[a-z]_\d+/g)].map(([word]) => word);
@@ -184,6 +175,18 @@ class Run {
     await this.go();
   }
 
+  /** Compares each note that has no draft with a fresh page. */
+  async compare() {
+    for (const note of NOTES) {
+      await this.page.evaluate((hash) => location.assign(hash), `#p/${this.address(note)}`);
+      await this.page
+        .locator('.position bdi')
+        .getByText(RegExp(`^${note}`))
+        .waitFor();
+      if (!(await this.page.locator('.editor').count())) await assertFresh(this.page);
+    }
+  }
+
   /** The words on the page, which must all be the present tenant's. */
   async shownWords() {
     const text = await this.page.evaluate(() => {
@@ -261,6 +264,7 @@ for (const seed of SEEDS) {
         await sleep(run.random(PAUSE_MS_MAX));
       }
       run.isFaulty = false;
+      await run.compare();
       const kept = [...(await run.keptWords(ann)), ...(await run.keptWords(bob))];
       assert.deepEqual(
         run.typed.filter((word) => !kept.includes(word)),

@@ -44,7 +44,7 @@ try {
   await picture('cubes', ranch.keys.demo, '#almanac/1.5.2/3.7.3/9.1.1?zoom=1', (page) =>
     page.locator('.excerpt pre').waitFor(),
   );
-  await ranch.backUp();
+  await ranch.command('backup', ranch.file('backups'));
   await picture('console', ranch.keys.admin, '', async () => {
     const end = Date.now() + LOAD_MS;
     while (Date.now() < end) {

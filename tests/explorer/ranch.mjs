@@ -6,14 +6,20 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setDefaultCACertificates } from 'node:tls';
 import { promisify } from 'node:util';
 import { reservePort } from './ports.mjs';
 
 const START_MS_MAX = 120_000;
 
+/**
+ * @typedef {{ nodes?: number, isOpen?: boolean, zones?: string[], hasTls?: boolean }} Layout
+ *   In an open ranch, `demo` needs no key. With TLS, the router serves HTTPS.
+ */
+
 /** @param {() => Promise<boolean>} condition */
-export async function until(condition) {
-  const deadline = Date.now() + START_MS_MAX;
+export async function until(condition, msMax = START_MS_MAX) {
+  const deadline = Date.now() + msMax;
   while (!(await condition())) {
     if (Date.now() > deadline) throw new Error(`timed out: ${condition}`);
     await new Promise((resolve) => setTimeout(resolve, 100));
@@ -40,21 +46,33 @@ export class Ranch {
   /**
    * @param {string} binary
    * @param {number} [shards]
-   * @param {{ nodes?: number, isOpen?: boolean }} [options] in an open ranch, `demo` needs no key
+   * @param {Layout} [layout]
    */
-  static async start(binary, shards = 1, { nodes: count = 3, isOpen = false } = {}) {
+  static async start(binary, shards = 1, { nodes: count = 3, isOpen, zones, hasTls } = {}) {
     const folder = await mkdtemp(join(tmpdir(), 'explorer-'));
     const listen = await reservePort();
+    /** @type {string[]} */
     const nodes = [];
     for (let id = 1; id <= count; id += 1) {
       const addr = `127.0.0.1:${await reservePort()}`;
       nodes.push(
         `[[node]]\nid = ${id}\nname = "node${id}"\naddr = "${addr}"\ndata_dir = "node${id}"\n`,
+        zones ? `zone = "${zones[id - 1]}"\n` : '',
       );
     }
     const config = join(folder, 'ranch.toml');
     const router = `[router]\nlisten = "127.0.0.1:${listen}"\n`;
-    await writeFile(config, `[cluster]\nshards = ${shards}\n${router}${nodes.join('')}`);
+    const write = (tls = '') =>
+      writeFile(config, `[cluster]\nshards = ${shards}\n${router}${tls}${nodes.join('')}`);
+    await write();
+    if (hasTls) {
+      const certs = join(folder, 'certs');
+      await promisify(execFile)(binary, ['certs', 'init', '--config', config], { cwd: folder });
+      setDefaultCACertificates([await readFile(join(certs, 'ca.crt'), 'utf8')]);
+      await write(
+        `tls_cert = "${certs}/router.crt"\ntls_key = "${certs}/router.key"\n[tls]\ndir = "${certs}"\n`,
+      );
+    }
     const flags = isOpen ? ['--open'] : [];
     const child = spawn(binary, ['up', ...flags, '--config', config, '--data-dir', folder], {
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -63,7 +81,7 @@ export class Ranch {
     child.stderr.on('data', (text) => {
       log = (log + text).slice(-2_000);
     });
-    const ranch = new Ranch(child, folder, `http://127.0.0.1:${listen}/`);
+    const ranch = new Ranch(child, folder, `${hasTls ? 'https' : 'http'}://127.0.0.1:${listen}/`);
     const timer = setTimeout(() => child.kill(), START_MS_MAX);
     let isUp = false;
     for await (const line of createInterface({ input: child.stdout })) {
@@ -124,16 +142,25 @@ export class Ranch {
    * @param {number} id
    */
   async kill(id, signal = 'SIGKILL') {
-    const { nodes } = JSON.parse(await this.api('admin/cluster'));
-    const { pid } = nodes.find((/** @type {{ id: number }} */ node) => node.id === id);
+    let pid = 0;
+    // On a busy machine, the node may be too late for one status.
+    await until(async () => {
+      const { nodes } = JSON.parse(await this.api('admin/cluster'));
+      ({ pid } = nodes.find((/** @type {{ id: number }} */ node) => node.id === id));
+      return Boolean(pid);
+    });
     process.kill(pid, signal);
     return pid;
   }
 
-  async backUp() {
+  /** A path that is removed with the ranch. @param {string} name */
+  file(name) {
+    return join(this.#folder, name);
+  }
+
+  /** Runs the command line as the administrator. @param {...string} args */
+  async command(...args) {
     const env = { RANCH_URL: this.url, RANCH_ADMIN_KEY: this.keys.admin };
-    await promisify(execFile)(this.#process.spawnfile, ['backup', join(this.#folder, 'backups')], {
-      env,
-    });
+    await promisify(execFile)(this.#process.spawnfile, args, { env });
   }
 }

@@ -21,7 +21,7 @@ const errors = [];
 /**
  * Starts a ranch and a browser for the tests of a file. A test fails if its pages report errors.
  * @param {number} shards
- * @param {{ nodes?: number }} [options]
+ * @param {import('./ranch.mjs').Layout} [options]
  */
 export function setUp(shards, options) {
   before(async () => {
@@ -59,6 +59,16 @@ export async function open(hash, key = ranch.keys.demo, options = {}) {
   const page = await newPage(ranch.url + hash, options);
   await signIn(page, key);
   return page;
+}
+
+/**
+ * Clicks a button of the open dialog, or else of the page.
+ * @param {Page} page
+ * @param {string | RegExp} name
+ */
+export async function click(page, name) {
+  const within = page.locator('dialog[open], body:not(:has(dialog[open]))').last();
+  await within.getByRole('button', { name, exact: true }).first().click();
 }
 
 /**

@@ -472,6 +472,7 @@ interface Typos {
   file_name: string;
   copy_name: string;
   temporary: string[];
+  secret_names: string[];
   repairs: [string, string, string][];
 }
 

@@ -12,6 +12,7 @@ import {
   numbers,
   originalOf,
 } from '../../router/explorer/address.js';
+import { readable } from '../../router/explorer/backlinks.js';
 import { p99, Traffic } from '../../router/explorer/charts.js';
 import { Client } from '../../router/explorer/client.js';
 import { Contents } from '../../router/explorer/contents.js';
@@ -42,6 +43,20 @@ test('the files that every visitor loads stay small', async () => {
   }
   assert.ok(names.has('media.js') && !names.has('cluster.js'));
   assert.ok(total <= BYTES_MAX, `${total} bytes`);
+});
+
+test('an excerpt of a backlink reads as the rendered line', () => {
+  for (const [line, expected] of Object.entries({
+    '- [ ] Buy [[§Hay]] today': 'Buy Hay today',
+    '> 1. [x] **Cut** [[§Hay#June|the hay]]': 'Cut the hay',
+    '## See ![[§map.png|300]]': 'See map.png',
+    '![The gate](§art/gate.png) and ![](art/x.png)': 'The gate and x.png',
+    '[![Badge](b.svg)](§Hay.md) in a[1]': 'Badge in a[1]',
+    '[[§Hay#June]] and [[Oa': 'Hay › June and Oa',
+  })) {
+    const [before = '', after = ''] = line.split('§');
+    assert.equal(readable(before, after), expected);
+  }
 });
 
 test('only tags and aliases are split into items', () => {
@@ -381,6 +396,55 @@ test('secrets are recognized as by the commands', async () => {
   }
   const shiftJis = Buffer.from('Email,\x83p\x83X\x83\x8f\x81[\x83h\nann,hay', 'latin1');
   assert.match(secrets.inFile('a.csv', new Uint8Array(shiftJis).buffer), /a list of passwords/);
+});
+
+test('each kind of credential is found in each context', async () => {
+  /** @type {(url: URL) => Promise<any>} */
+  const json = async (url) => JSON.parse(await readFile(url, 'utf8'));
+  const secrets = new Secrets(await json(new URL('secrets.json', FILES)), '');
+  // crates/apps/sync/tests/sync/credentials.rs describes this file.
+  const data = await json(new URL('credentials.json', import.meta.url));
+  let state = 1;
+  /** @type {(all: ArrayLike<any>) => any} */
+  const pick = (all) => {
+    state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
+    return all[(state >>> 8) % all.length];
+  };
+  /** @type {(pieces: (string | [string, number])[]) => string} */
+  const build = (pieces) =>
+    pieces
+      .flatMap((it) =>
+        typeof it === 'string'
+          ? it
+          : Array.from({ length: it[1] }, () => pick(data.alphabets[it[0]])),
+      )
+      .join('');
+  /** @type {(name: string, text: string) => boolean} */
+  const isFound = (name, text) => {
+    const windows = `\ufeff${text.replaceAll('\n', '\r\n')}`;
+    const bytes = pick([Buffer.from(text), Buffer.from(windows), Buffer.from(windows, 'utf16le')]);
+    return secrets.inFile(name, new Uint8Array(bytes).buffer) !== '';
+  };
+  /** @type {string[]} */
+  const wrong = [];
+  for (const place of data.places) {
+    for (const escapes of data.escapes) {
+      for (const kind of [['an ordinary sentence about hay'], ...data.kinds]) {
+        const lines = place.replace('@', () => build(kind)).split('\n');
+        const margin = pick(data.margins);
+        const plain = `Notes\n${margin}${lines.join(`\n${margin}`)}`;
+        const text = [...plain].map((it) => escapes[it] ?? it).join('');
+        if (isFound(pick(data.names), text) !== kind.length > 1) wrong.push(text);
+      }
+    }
+  }
+  for (const [names, pieces] of data.files) {
+    for (const name of names) {
+      const copies = data.copies.map((/** @type {string} */ it) => it.replace('@', name));
+      wrong.push(...copies.filter((/** @type {string} */ it) => !isFound(it, build(pieces))));
+    }
+  }
+  assert.deepEqual(wrong, []);
 });
 
 test('files are cut at the golden positions of proto/src/parts.rs', async () => {

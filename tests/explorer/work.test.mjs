@@ -5,20 +5,13 @@ import { test } from 'node:test';
 import { signIn, violations } from './browser.mjs';
 import { Owner } from './owners.mjs';
 import { until } from './ranch.mjs';
-import { answer, open, PHONE, ranch, setUp, skip, told } from './real.mjs';
+import { answer, click, open, PHONE, ranch, setUp, skip, told } from './real.mjs';
 
 /** @typedef {import('playwright-core').Page} Page */
 
 setUp(1, { nodes: 1 });
 
 const ORIGIN = '1.1.1/1.1.1/1.1.1';
-
-/** @type {(page: Page, name: string | RegExp) => Promise<void>} */
-async function click(page, name) {
-  const dialog = page.locator('dialog[open]');
-  const within = (await dialog.count()) ? dialog : page;
-  await within.getByRole('button', { name, exact: true }).first().click();
-}
 
 /** @type {(page: Page, text: string) => Promise<void>} */
 const shows = (page, text) => page.locator('.text').getByText(text).first().waitFor();

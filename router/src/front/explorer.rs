@@ -7,6 +7,7 @@
 //!
 //! - Text from the server becomes text nodes, never markup (`dom.js`).
 //! - A stored file never runs in the page's origin (`media.js`).
+//! - Every panel derives from one state, which only the change feed updates (`state.js`).
 //! - Every form and action ends visibly, and can be cancelled (`action.js`).
 //! - A page has one owner (`logins.js`), and a change names what the user saw (`scroll.js`).
 //! - The key is only in session storage and in the `Authorization` header (`session.js`).
@@ -70,7 +71,7 @@ static FILES: &[File] = files! {
         "xxh3.js" "gestures.js" "region.js" "scene.js" "space.js" "keys.js" "ignores.js"
         "action.js" "importer.js" "load.js" "notices.js" "phextfile.js" "reach.js" "refusal.js"
         "deleted.js" "drafts.js" "history.js" "logins.js" "scroll.js"
-        "encodings.js";
+        "encodings.js" "state.js" "deletion.js" "help.js" "preview.js";
 };
 
 impl File {
