@@ -202,8 +202,8 @@ impl Disk {
             return self.move_to_trash(&swap_dir, DISPLACED, DISPLACED, false);
         };
         let digest = digest_of(&swap_dir, DISPLACED).ok();
-        let is_replaced = new.is_some()
-            && (is_swapped || self.locate(&path).is_ok_and(|(dir, it)| dir.has(&it)));
+        let is_replaced =
+            new.is_some() && (is_swapped || self.locate(&path).is_ok_and(|(dir, it)| dir.has(&it)));
         if digest.is_some() && digest == new {
             return swap_dir.remove_file(DISPLACED);
         }
