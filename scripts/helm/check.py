@@ -309,8 +309,8 @@ def check_second_installation(release: Release) -> None:
     again = ["install", "ranch", CHART, f"--set=image=ranch:1,{BASE}"]
     hooks = release.api.helm(*again, "--dry-run=server")
     expect("ranch-founding" not in hooks, "with the old claims, an installation founds nothing")
-    release.api.delete("api/v1", "persistentvolumeclaims")
-    wait_until("the claims", lambda: not release.api.get("api/v1", "persistentvolumeclaims")["items"])
+    release.api.delete("api/v1", claims := "persistentvolumeclaims")
+    wait_until("the claims' end", lambda: not release.api.get("api/v1", claims)["items"])
     release.api.helm(*again, "--wait")
     expect(release.ready_nodes() == NODES[:3], "without them, it founds a new cluster")
     expect(release.api.get("api/v1", "configmaps/ranch-founded"), "and records that")
