@@ -89,6 +89,7 @@ pub struct DeployArgs {
 }
 
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools)] // each is a flag
 struct AcceptArgs {
     /// Confirm that clients lose an address of a router that stays.
     #[arg(long = "accept-lost-address")]
@@ -99,16 +100,20 @@ struct AcceptArgs {
     /// Confirm that a disk becomes over 80 % full, so that writes may fail.
     #[arg(long = "accept-full-disk")]
     full_disk: bool,
+    /// Confirm that a schedule keeps fewer backups, and deletes the others.
+    #[arg(long = "accept-fewer-backups")]
+    fewer_backups: bool,
 }
 
 impl DeployArgs {
     /// What the flags confirm.
     fn accepted(&self) -> Vec<Loss> {
-        let AcceptArgs { lost_address, lower_tolerance, full_disk } = self.accept;
+        let AcceptArgs { lost_address, lower_tolerance, full_disk, fewer_backups } = self.accept;
         let general = [
             lost_address.then_some(Loss::Address),
             lower_tolerance.then_some(Loss::Tolerance),
             full_disk.then_some(Loss::DiskSpace),
+            fewer_backups.then_some(Loss::Backups),
         ];
         self.remove.iter().cloned().map(Loss::Node).chain(general.into_iter().flatten()).collect()
     }

@@ -96,6 +96,17 @@ impl Declared {
         changes
     }
 
+    /// The schedules whose next run would prune backups that their present rules keep.
+    pub fn prunings(&self, current: &Current) -> Vec<String> {
+        let pruning = |schedule: &Schedule| {
+            let name = &schedule.name;
+            let (old, new) = (current.schedules.get(name)?.get("keep")?, schedule.describe());
+            let new = new.get("keep").filter(|new| keeps_less(old, new))?;
+            Some(format!("backups in {name} are deleted, because it keeps {new} instead of {old}"))
+        };
+        self.schedules.iter().flatten().filter_map(pruning).collect()
+    }
+
     /// Reads the cluster's state for a plan. A failure must not prevent the repair of a cluster.
     pub async fn survey(&self, nodes: &[&NodeConfig], ask: &impl Ask) -> Current {
         let current = self.read_current(nodes, ask).await;
@@ -178,6 +189,15 @@ fn describe(webhook: &NotificationSettings) -> Settings {
         ("warnings", webhook.warnings.to_string()),
     ];
     settings.map(|(key, value)| (key.to_owned(), value)).into()
+}
+
+/// Compares rules such as `7 newest + 12 monthly`, or `all`.
+fn keeps_less(old: &str, new: &str) -> bool {
+    let count = |rules: &str, kind: &str| -> Option<u32> {
+        rules.split(" + ").find_map(|it| it.strip_suffix(kind)?.trim().parse().ok())
+    };
+    let mut kinds = old.split(" + ").filter_map(|it| Some(it.split_once(' ')?.1));
+    new != "all" && (old == "all" || kinds.any(|kind| count(new, kind) < count(old, kind)))
 }
 
 fn differences(old: Option<&Settings>, new: &Settings) -> Vec<String> {

@@ -20,6 +20,9 @@ fact() { sed "s/^/$1 /"; echo; }
 
 listens() { ss -Hltnp | grep -q "pid=$(main_pid "$1"),"; }
 
+# Whether the router still is the process $1, and listens. One that keeps exiting may listen briefly.
+has_lasted() { [ "$1" = "$(main_pid ranch-router)" ] && listens ranch-router; }
+
 is_member() { grep -qs '^settled = true' "$DATA_DIR/identity.toml"; }
 
 # Whether `ranch node forget-cluster` has run, and the node has joined no cluster since.
@@ -104,6 +107,12 @@ variables() {
     fi 2>/dev/null | grep -E '^RANCH_(CLUSTER|STORAGE|PLACEMENT|ROUTER|OAUTH|LIMITS|EMBEDDINGS|TLS|LOG|NODE)_'
 }
 
+# Whether a program here is connected to the router, or accepts other machines as a proxy would.
+has_local_clients() {
+    ss -Htnp | grep "pid=$router," | grep -qE ' (127[.0-9]*|\[::1\]):' ||
+        ss -Hltnp | grep -qvE "pid=($node|$router|1),|\"sshd\"| (127[.0-9]*|\[::1\])[:%]"
+}
+
 # Prints the size of the disk that the data directory is on, or will be on.
 measure_disk() {
     dir=$DATA_DIR
@@ -120,7 +129,7 @@ deploy_survey() {
     identity=${IDENTITY_DIR:-$root/identity}
     node=$(main_pid ranch-node)
     router=$(main_pid ranch-router)
-    if listens ranch-router; then echo router; fi
+    if has_local_clients; then echo local_clients; fi
     variables | fact variable
     measure_disk || true
     for unit in ranch-node ranch-router; do [ ! -L $WANTS/$unit.service ] || echo "enabled $unit"; done
@@ -139,13 +148,14 @@ deploy_survey() {
     [ "$node" = 0 ] || [ ! $CONFIG -nt "/proc/$node" ] || echo edited
     each_unit compare_unit
     case :$PATH: in *:"${program%/*}":*) ;; *) echo "full_path $program" ;; esac
+    [ "$node$router" = 00 ] || ranch status --json 2>/dev/null | fact status
+    if has_lasted "$router"; then echo router; else router=0; fi
     if is_our_binary "$program"; then echo has_binary; else echo other_binary; fi
     for pid in $node $router; do
         [ "$pid" = 0 ] || [ "/proc/$pid/exe" -ef "$program" ] || is_our_binary "/proc/$pid/exe" ||
             echo other_binary
     done
     "$program" versions 2>/dev/null | fact versions
-    [ "$node$router" = 00 ] || ranch status --json 2>/dev/null | fact status
     if listens ranch-node; then echo "pid $(main_pid ranch-node)"; fi
 }
 
@@ -247,6 +257,7 @@ deploy_start() {
             fi
             echo "$JOIN_SECRET" | write_file 600 join.secret
             install -m 600 -o ranch -g ranch join.secret "$root/join.secret.new"
+            rm join.secret
             mv -T "$root/join.secret.new" "$root/join.secret"
         fi
         sync -f "$root" /etc
@@ -264,9 +275,10 @@ deploy_repair_router() {
     sync $WANTS
     systemctl start $UNITS 9>&- || true
     case $UNITS in *ranch-router) ;; *) return ;; esac
-    for _ in $(seq 8); do
-        if listens ranch-router; then return; fi
-        sleep 1
+    for _ in 1 2 3 4; do
+        router=$(main_pid ranch-router)
+        sleep 2
+        if has_lasted "$router"; then return; fi
     done
     sh job.sh install
     systemctl restart ranch-router 9>&-

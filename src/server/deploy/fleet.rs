@@ -17,6 +17,7 @@ use ranch_machines::ssh::{Ssh, SshError};
 use ranch_terminal::{notice, text};
 
 use super::DeployError;
+use super::health::give_up_hung_nodes;
 use super::plan::Wanted;
 use super::plan::endpoint::Endpoint;
 use super::sequence::{Machines, Step, for_all};
@@ -197,6 +198,9 @@ impl Machines for Fleet<'_> {
             Ok(Machine::new((*node).clone(), self.run(node, "deploy_survey", &variables).await?))
         });
         let mut survey = Survey { machines: machines.await?, ..Survey::default() };
+        for status in survey.machines.iter_mut().filter_map(|it| it.status.as_mut()) {
+            give_up_hung_nodes(status, self.supplies.wanted);
+        }
         let led = survey.machines.iter().filter(|it| it.status.as_ref().is_some_and(has_leader));
         let led: Vec<_> = led.map(|it| &it.node).collect();
         if let Some(node) = led.first() {
@@ -278,11 +282,13 @@ impl Admin for Fleet<'_> {
     fn ask_status(&self, _: bool) -> LocalBoxFuture<'_, Result<Cluster, CliError>> {
         Box::pin(async move {
             let led = |json: &str| parse_status(json).filter(has_leader);
-            match self.ask_any("status --json", "", led).await {
-                Ok(cluster) => Ok(cluster),
+            let mut cluster = match self.ask_any("status --json", "", led).await {
+                Ok(cluster) => cluster,
                 // Without a leader, the status still says which node is down.
-                Err(_) => self.ask_any("status --json", "", parse_status).await,
-            }
+                Err(_) => self.ask_any("status --json", "", parse_status).await?,
+            };
+            give_up_hung_nodes(&mut cluster, self.supplies.wanted);
+            Ok(cluster)
         })
     }
 

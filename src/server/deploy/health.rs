@@ -15,6 +15,19 @@ fn absent<'a>(cluster: &'a Cluster, skipped: &[u32]) -> Vec<&'a Node> {
     cluster.nodes.iter().filter(|it| it.state != "up" && skipped.contains(&it.id)).collect()
 }
 
+/// A node whose disk hangs still answers. If the operator skips or removes it, it counts as down.
+pub fn give_up_hung_nodes(cluster: &mut Cluster, wanted: &Wanted) {
+    for node in cluster.nodes.iter_mut().filter(|node| wanted.nodes().all(|it| it.id != node.id)) {
+        let subject = format!("node {} ({})", node.id, node.name);
+        let is_own =
+            |it: &&mut Finding| it.code == Check::DISK_HUNG.code && it.message.contains(&subject);
+        if let Some(finding) = cluster.checks.iter_mut().find(is_own) {
+            *finding = Check::NODE_DOWN.finding(finding.message.clone());
+            "down".clone_into(&mut node.state);
+        }
+    }
+}
+
 /// The progress of the moves that can end without the `skipped` nodes.
 pub fn moving(cluster: &Cluster, skipped: &[u32]) -> Option<String> {
     // A replaced node that has returned keeps its remaining replicas until it is taken back.
@@ -84,6 +97,26 @@ mod tests {
         };
         assert!(!waits("returning", 0, 2));
         assert!(waits("returning", 1, 1) && waits("returning", 0, 3) && waits("moving", 0, 2));
+    }
+
+    #[test]
+    fn a_hung_disk_stops_a_deployment_unless_its_node_is_skipped() {
+        let obstacle = |skipped: &[String]| {
+            let file = "[[node]]\nid = 4\nname = 'd'\naddr = '10.0.0.4:7100'\ndata_dir = '/d'";
+            let wanted = Wanted::new(file, <_>::default(), skipped).unwrap();
+            let (name, state) = ("d".to_owned(), "up".to_owned());
+            let mut cluster = Cluster {
+                name: Some("north".to_owned()),
+                nodes: vec![Node { id: 4, name, state, ..Node::default() }],
+                shards: vec![Shard { leader: Some(1), ..Shard::default() }],
+                ..Cluster::default()
+            };
+            cluster.report(Check::DISK_HUNG, "the disk of node 4 (d) hangs".to_owned());
+            give_up_hung_nodes(&mut cluster, &wanted);
+            unhealthy(&cluster, &wanted.skipped)
+        };
+        assert!(obstacle(&[]).unwrap().contains("hangs"));
+        assert_eq!(obstacle(&["d".to_owned()]), None);
     }
 
     #[test]

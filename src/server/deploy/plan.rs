@@ -16,7 +16,7 @@ use ranch_config::{Config, NodeConfig};
 use super::declared::Declared;
 use super::survey::{Machine, Survey, entry};
 use checks::{Known, Obstacle, Refusal};
-use effects::Effects;
+use effects::{Effects, Harm, Loss};
 use settings::Settings;
 
 /// What the operator asks for.
@@ -118,12 +118,15 @@ impl<'a> Plan<'a> {
         kept.retain(|node| node.duty == "leaving");
         let settings = Settings::new(&known);
         known.check_size(settings.replicas, &removals)?;
+        let mut effects = Effects::new(&known, settings.replicas, &removals, survey.sizes.as_ref());
+        let prunings = wanted.declared.prunings(&survey.declared).into_iter();
+        effects.harms.extend(prunings.map(|text| Harm { loss: Loss::Backups, text }));
         Ok(Self {
             status: known.status,
             machines,
             actions: machines.iter().map(|machine| actions(config, machine)).collect(),
             founds: known.founds(),
-            effects: Effects::new(&known, settings.replicas, &removals, survey.sizes.as_ref()),
+            effects,
             kept,
             removals,
             settings,

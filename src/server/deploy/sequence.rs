@@ -155,7 +155,8 @@ impl<M: Machines> Deployment<'_, M> {
     fn show(&self, plan: &Plan<'_>, is_first: bool, outcome: &mut Outcome) -> Result<(), CliError> {
         let (steps, lines) = (plan.steps(), plan.lines());
         let routine = plan.needing(&[Action::ForgetSecret]).len();
-        if is_first || (!plan.is_done() && steps.len() > routine) {
+        let is_announced = plan.is_done() && steps.iter().all(|it| outcome.steps.contains(it));
+        if is_first || (!is_announced && steps.len() > routine) {
             let (name, build) = (&self.wanted.config.cluster.name, self.binary.versions.build());
             let text = lines.join("\n  ");
             self.machines.say(&format!("plan for {name}, with version {build}:\n  {text}"))?;

@@ -36,6 +36,16 @@ fn plan(declared: &Declared, current: &Current) -> Vec<String> {
 }
 
 #[test]
+fn only_rules_that_keep_less_count_as_pruning() {
+    let file = |rules: &str| DISK.replace("keep = 7", rules);
+    let prunes = |old, new| !declared(&file(new)).prunings(&cluster(&file(old))).is_empty();
+    let both = "keep = 7\nkeep_monthly = 12";
+    assert!(prunes("keep = 60", "keep = 6") && prunes(both, "keep = 7"));
+    assert!(!prunes("keep = 6", "keep = 60") && !prunes("keep = 7", both) && !prunes(both, both));
+    assert!(keeps_less("all", "7 newest") && !keeps_less("7 newest", "all"));
+}
+
+#[test]
 fn machines_get_the_rest_of_the_file_in_any_notation() {
     for text in [
         format!("{NODES}{BUCKET}{NOTIFY}{DISK}"),

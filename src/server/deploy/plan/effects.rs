@@ -28,6 +28,7 @@ pub enum Loss {
     Address,
     Tolerance,
     DiskSpace,
+    Backups,
 }
 
 impl Loss {
@@ -38,6 +39,7 @@ impl Loss {
             Self::Address => "--accept-lost-address".to_owned(),
             Self::Tolerance => "--accept-lower-tolerance".to_owned(),
             Self::DiskSpace => "--accept-full-disk".to_owned(),
+            Self::Backups => "--accept-fewer-backups".to_owned(),
         }
     }
 }
@@ -142,15 +144,15 @@ impl Effects {
             // The secret stays until a new machine has served, so this one needs a correction.
             let is_unused = machine.lacks_router() && machine.facts.has("secret");
             if !is_unused || new.is_local {
-                lost.extend(old.lost_in(&new));
+                lost.extend(old.lost_in(&new, machine.facts.has("local_clients")));
             }
             // The certificate may be the reason why the router does not start.
-            if old.changes_issuer(&new) && !machine.lacks_router() {
+            if old.changes_certificate(&new) && !machine.lacks_router() {
                 distrusted.push(old.url);
             }
         }
         if !distrusted.is_empty() {
-            lost.insert(format!("{} until they trust another CA", distrusted.join(", ")));
+            lost.insert(format!("{} unless they trust its new certificate", distrusted.join(", ")));
         }
         if !lost.is_empty() {
             let text = format!("clients lose {}", Vec::from_iter(lost).join(", "));
