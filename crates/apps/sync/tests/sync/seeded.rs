@@ -3,7 +3,7 @@
 //!
 //! `RANCH_SYNC_SEEDS=0..10000` chooses the seeds. The first failure prints all that happened.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -13,6 +13,7 @@ use ranch_sync::{Damage, Deletions, Problem, SyncError};
 
 use crate::notes::{canvas, markdown, tokens};
 use crate::world::folder::DiskFolder;
+use crate::world::history::History;
 use crate::world::{CLIENT, Chances, Format, LOCK, MemoryFolder, Syncable, World, is_special};
 
 const TURNS: usize = 40;
@@ -20,6 +21,22 @@ const TURNS: usize = 40;
 const FINAL_SYNCS: usize = 4;
 /// Maximum runs until one does not crash.
 const ATTEMPTS: usize = 200;
+const HISTORY_TURNS: u64 = 50;
+/// What the logs of a few hundred histories must contain.
+const HISTORY_EVENTS: [&str; 12] = [
+    "crash",
+    "Merged",
+    "Conflict",
+    "Moved { side: Local",
+    "Moved { side: Remote",
+    "Agent: move",
+    "Mcp: move",
+    "Git: move",
+    "move the folder",
+    "to .trash/",
+    ".orig",
+    "copied late",
+];
 
 #[test]
 fn folders_in_memory_converge_and_lose_no_edit() {
@@ -45,6 +62,56 @@ fn nothing_that_real_git_does_releases_a_private_note() {
         let result = catch_unwind(AssertUnwindSafe(|| world.work_with_git(TURNS)));
         assert!(result.is_ok(), "{}\nseed {seed} has failed", world.log.borrow().join("\n"));
     }
+}
+
+#[test]
+fn histories_in_memory_keep_every_text_in_its_place() {
+    run_histories::<MemoryFolder>(0..250);
+}
+
+#[test]
+fn histories_on_a_disk_keep_every_text_in_its_place() {
+    run_histories::<DiskFolder>(0..25);
+}
+
+/// Prints a shortened history for the first seed that breaks each promise.
+fn run_histories<F: Syncable>(default: Range<u64>) {
+    let all: Vec<_> = (0..HISTORY_TURNS).collect();
+    let (seeds, mut failed) = (seeds(default), BTreeMap::<_, Vec<_>>::new());
+    let mut counts = BTreeMap::from(HISTORY_EVENTS.map(|event| (event, 0)));
+    for seed in seeds.clone() {
+        let (log, broken) = play::<F>(seed, &all);
+        for (event, count) in &mut counts {
+            *count += log.matches(event).count();
+        }
+        let Some(promise) = broken else { continue };
+        let others = failed.entry(promise.clone()).or_default();
+        if others.is_empty() {
+            let mut turns = all.clone();
+            for turn in all.iter().rev() {
+                let fewer: Vec<_> = turns.iter().copied().filter(|it| it != turn).collect();
+                if play::<F>(seed, &fewer).1.as_ref() == Some(&promise) {
+                    turns = fewer;
+                }
+            }
+            println!("seed {seed}, shortened:\n{}\n", play::<F>(seed, &turns).0);
+        }
+        others.push(seed);
+    }
+    assert!(failed.is_empty(), "these seeds have failed: {failed:?}");
+    println!("seeds {seeds:?} have passed: {counts:?}");
+    assert!(seeds.count() < 200 || counts.values().all(|it| *it > 0), "the histories are too tame");
+}
+
+/// Returns the log of a history, and the promise that it has broken.
+fn play<F: Syncable>(seed: u64, turns: &[u64]) -> (String, Option<String>) {
+    let mut history = History::<F>::new(seed);
+    let panic = catch_unwind(AssertUnwindSafe(|| history.play(turns))).err();
+    let message = panic.map(|it| it.downcast::<String>().map_or_default(|message| *message));
+    message.iter().for_each(|message| history.world.note(message.clone()));
+    let promise = message.map(|it| it.replace(|it: char| it.is_ascii_digit(), ""));
+    let promise = promise.map(|it| it.split(": ").next().unwrap_or_default().to_owned());
+    (history.world.log.borrow().join("\n"), promise)
 }
 
 pub fn seeds(default: Range<u64>) -> Range<u64> {

@@ -4,6 +4,7 @@
 mod faulty;
 pub mod folder;
 pub mod git;
+pub mod history;
 mod memory;
 mod people;
 mod secrets;
@@ -82,6 +83,8 @@ pub struct Machine<F: Syncable> {
     edited: RefCell<Selection>,
     is_running: Cell<bool>,
     has_crashed: Cell<bool>,
+    /// Without them, as on Windows, a sync gets no ids of files and folders.
+    has_inodes: Cell<bool>,
     sightings: Sightings,
 }
 
@@ -116,6 +119,7 @@ impl<F: Syncable> World<F> {
             edited: RefCell::default(),
             is_running: Cell::new(false),
             has_crashed: Cell::new(false),
+            has_inodes: Cell::new(true),
             sightings: Sightings::default(),
         };
         Rc::new(Self {

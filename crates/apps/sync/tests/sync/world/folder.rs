@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use parking_lot::Mutex;
 use ranch_sync::names::{self, STATE_FOLDER};
 use ranch_sync::remote::Attributes;
 use ranch_sync::walk::walk;
 use tempfile::TempDir;
+
+use super::git::git;
 
 pub type Files = BTreeMap<String, Vec<u8>>;
 
@@ -26,6 +29,25 @@ pub trait Folder {
     fn move_folder(&self, from: &str, to: &str) -> bool;
     fn attributes(&self, path: &str) -> Attributes;
     fn set_attributes(&self, path: &str, attributes: Attributes);
+    /// Replaces the folder by its copy, including the state.
+    fn become_copy(&self);
+    /// Removes a folder without files, if the file system has such folders.
+    fn remove_if_empty(&self, _path: &str) {}
+    /// From now on, real git does what [`Folder::check_out`] otherwise imitates.
+    fn create_repository(&self) {}
+
+    /// Makes a change as git does, which writes a new file for each one that is edited or renamed.
+    fn check_out(&self, change: impl FnOnce()) {
+        rewrite_changes(self, change);
+    }
+}
+
+fn rewrite_changes(folder: &(impl Folder + ?Sized), change: impl FnOnce()) {
+    let before = folder.files();
+    change();
+    for (path, contents) in folder.files().iter().filter(|it| before.get(it.0) != Some(it.1)) {
+        assert!(folder.save(path, contents, false));
+    }
 }
 
 /// The folder `vault` in a temporary folder.
@@ -117,5 +139,34 @@ impl Folder for DiskFolder {
     fn set_attributes(&self, path: &str, attributes: Attributes) {
         let file = File::options().write(true).open(self.path().join(path)).unwrap();
         attributes.apply(&file).unwrap();
+    }
+
+    fn become_copy(&self) {
+        let original = self.path().with_file_name("original");
+        fs::rename(self.path(), &original).unwrap();
+        assert!(
+            Command::new("cp").arg("-a").args([&original, &self.path]).status().unwrap().success()
+        );
+        fs::remove_dir_all(original).unwrap();
+    }
+
+    fn remove_if_empty(&self, path: &str) {
+        if !self.files().keys().any(|file| names::is_inside(file, path)) {
+            let _ = fs::remove_dir_all(self.path().join(path));
+        }
+    }
+
+    fn create_repository(&self) {
+        assert!(git(self.path(), "init -b main"));
+    }
+
+    fn check_out(&self, change: impl FnOnce()) {
+        const COMMIT: &str = "add -Af . :!.ranch-sync :!.ranchignore; commit --allow-empty -m all";
+        if !self.path().join(".git").exists() {
+            return rewrite_changes(self, change);
+        }
+        assert!(git(self.path(), COMMIT));
+        change();
+        assert!(git(self.path(), &format!("{COMMIT}; checkout HEAD~; checkout main")));
     }
 }

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use ranch_sync::local::{
-    Failure, FileWrite, KnownFolder, KnownFolders, Pieces, RuleSource, Scan, Stat,
+    Failure, FileWrite, Home, KnownFolder, KnownFolders, Pieces, RuleSource, Scan, Stat,
 };
 use ranch_sync::names::{self, Naming};
 use ranch_sync::remote::{Attributes, FolderMove, Source};
@@ -35,6 +35,8 @@ struct Contents {
     /// The path of a file that cannot be removed.
     immutable: Option<String>,
     last_folder_id: u64,
+    /// How often the folder was replaced by its copy.
+    copies: u64,
     operations: u64,
     reads: usize,
     waited: Duration,
@@ -224,6 +226,15 @@ impl Folder for MemoryFolder {
         file.time = time;
         file.set(attributes);
     }
+
+    fn become_copy(&self) {
+        let mut this = self.0.borrow_mut();
+        this.copies += 1;
+        this.folder_ids.clear();
+        for (path, old) in std::mem::take(&mut this.files) {
+            this.put(&path, old.contents, None).modified_ms = old.modified_ms;
+        }
+    }
 }
 
 impl Local for MemoryFolder {
@@ -373,6 +384,11 @@ impl Local for MemoryFolder {
     fn remove_folder(&mut self, _: &str) {}
 
     async fn wait_for_editors(&mut self) {}
+
+    fn identify(&self) -> Home {
+        let number = self.0.borrow().copies + 1;
+        Home { inodes: number, births: number }
+    }
 
     fn read_state(&mut self) -> Result<Vec<u8>, SyncError> {
         Ok(self.0.borrow().state.clone())

@@ -226,7 +226,7 @@ impl<F: Syncable> World<F> {
     }
 
     /// Reports a change to a watching sync.
-    pub(super) fn touch(&self, who: usize, path: &str) {
+    pub fn touch(&self, who: usize, path: &str) {
         if let Some(machine) = self.machines.get(who) {
             machine.edited.borrow_mut().add(path);
         }

@@ -117,7 +117,9 @@ impl<F: Syncable> World<F> {
                     && !is_unseen(&seen.moved, seen) =>
             {
                 assert!(machine.folder.save(path, &[contents, &b"more\n"[..]].concat(), false));
-                let to = path.replace(names::file_name(path), &format!("edited_{number}.dat"));
+                // With another name outside a trash, it would be a new file.
+                let (kept, trashed) = (names::file_name(path), format!(".trash/{number}_.dat"));
+                let to = self.pick([format!("edited_{number}/{kept}"), trashed]).unwrap();
                 self.rename(who, path, &to);
                 seen.created.set(number);
                 seen.moved.set(number);
