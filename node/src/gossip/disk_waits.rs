@@ -11,7 +11,7 @@ use ranch_proto::NodeId;
 use ranch_proto::schema::Gossip;
 
 /// The shortest wait that a node reports, in seconds.
-const REPORTED_MIN_S: u64 = 5;
+const REPORTED_MIN_S: u64 = 10;
 
 #[derive(Default)]
 pub(crate) struct DiskWaits {

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::support::client::{Client, EventStream, raw, read_to_end};
-use crate::support::{ANN, Fault, LIMIT, NEVER, Router, WILL};
+use crate::support::{Fault, LIMIT, NEVER, Router, TINY, WILL};
 
 #[tokio::test]
 async fn http_1_0_1_1_and_2() {
@@ -220,7 +220,7 @@ async fn an_idle_connection_makes_room_for_a_tenant_with_fewer() {
         format!("GET /api/v2/select HTTP/1.1\r\nHost: x\r\nAuthorization: {WILL}\r\n\r\n");
     idle.write_all(request.as_bytes()).await.unwrap();
     idle.peek(&mut [0]).await.unwrap();
-    admitted(&router, ANN).await;
+    admitted(&router, TINY).await;
     assert!(started.elapsed() >= Duration::from_secs(3), "{:?}", started.elapsed());
     let received = read_to_end(&mut idle).await;
     assert!(received.starts_with("HTTP/1.1 200") && received.ends_with("\r\n\r\n"), "{received}");
@@ -255,7 +255,7 @@ async fn an_idle_http_2_connection_gets_goaway_first() {
     let mut idle = TcpStream::connect(router.addr).await.unwrap();
     idle.write_all(&[request, fields].concat()).await.unwrap();
     wait_for_frame(&mut idle, HEADERS).await;
-    admitted(&router, ANN).await;
+    admitted(&router, TINY).await;
     tokio::time::timeout(LIMIT, wait_for_frame(&mut idle, GOAWAY)).await.unwrap();
 }
 
@@ -271,7 +271,7 @@ async fn a_watch_or_a_begun_request_keeps_its_connection() {
     slow.write_all(head.as_bytes()).await.unwrap();
     tokio::time::sleep(Duration::from_millis(3_500)).await;
     for router in [&watched, &begun] {
-        router.client(ANN).get("/api/v2/select").await.says(503, "too many connections");
+        router.client(TINY).get("/api/v2/select").await.says(503, "too many connections");
     }
 }
 

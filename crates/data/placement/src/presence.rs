@@ -46,7 +46,7 @@ pub struct Presences(BTreeMap<NodeId, Presence>);
 
 impl Presences {
     /// Records each node's condition, `elapsed` after the last call. The count restarts unless most
-    /// of the meta group's `voters` work, because the observer may be cut off itself.
+    /// of the meta group's `voters` are connected, because the observer may be cut off itself.
     /// `delay` is the absence after which a node is replaced.
     pub fn observe(
         &mut self,
@@ -56,8 +56,8 @@ impl Presences {
         elapsed: Duration,
         delay: Duration,
     ) {
-        let working = voters.iter().filter(|id| condition(**id) == Condition::Working);
-        let has_majority = working.count() * 2 > voters.len();
+        let connected = voters.iter().filter(|id| condition(**id) != Condition::Away);
+        let has_majority = connected.count() * 2 > voters.len();
         let observe = |id: NodeId, is_lost: bool| {
             let (condition, known) = (condition(id), self.0.get(&id));
             let is_connected = condition == Condition::Working;
@@ -104,6 +104,23 @@ mod tests {
     use ranch_proto::schema::NodeRecord;
 
     use super::*;
+
+    #[test]
+    fn a_slow_disk_does_not_restart_the_count_of_a_dead_node() {
+        let (voters, mut directory) = ([1, 2, 3, 4].map(NodeId), Directory::default());
+        directory.nodes.extend(voters.map(|id| (id, NodeRecord::default())));
+        let (step, delay) = (Duration::from_secs(1), Duration::from_mins(10));
+        let mut presences = Presences::default();
+        for second in 0..=delay.as_secs() {
+            let seen = |node: NodeId| match node.0 {
+                4 => Condition::Away,
+                3 if second % 100 == 50 => Condition::Hung(Duration::from_secs(10)),
+                _ => Condition::Working,
+            };
+            presences.observe(&directory, &voters, seen, step, delay);
+        }
+        assert_eq!(presences.of(NodeId(4)).lasted, delay);
+    }
 
     #[test]
     fn an_absence_continues_through_a_crash_loop_but_not_through_longer_returns() {

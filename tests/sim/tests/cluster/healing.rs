@@ -82,7 +82,7 @@ fn a_node_whose_disk_hangs_is_replaced_and_later_taken_back() {
         let ids: Vec<_> = others.iter().map(|node| node.0).collect();
         let is_healed =
             async || Status::ask(&mut admin).await.ok().filter(|it| it.is_redundant_on(&ids, 3));
-        until("full redundancy", Duration::from_secs(25) + SOON, is_healed).await.unwrap();
+        until("full redundancy", Duration::from_secs(30) + SOON, is_healed).await.unwrap();
         let has_no_vote = async || {
             let voters = ranch.status(others[0], GroupId::META).await.voters;
             voters.iter().all(|it| ReplicaId(*it).node() != hung).then_some(())
