@@ -2,7 +2,7 @@
 
 use ranch_api::admin::{Check, Cluster, Finding, Moves, Node, Shard};
 use ranch_cli::output;
-use ranch_machines::safety::blocking_reason;
+use ranch_machines::safety::{self, blocking_reason};
 
 use super::plan::Wanted;
 use super::survey::entry;
@@ -15,17 +15,9 @@ fn absent<'a>(cluster: &'a Cluster, skipped: &[u32]) -> Vec<&'a Node> {
     cluster.nodes.iter().filter(|it| it.state != "up" && skipped.contains(&it.id)).collect()
 }
 
-/// A node whose disk hangs still answers. If the operator skips or removes it, it counts as down.
+/// Counts a node whose disk hangs as down, if the operator skips or removes it.
 pub fn give_up_hung_nodes(cluster: &mut Cluster, wanted: &Wanted) {
-    for node in cluster.nodes.iter_mut().filter(|node| wanted.nodes().all(|it| it.id != node.id)) {
-        let subject = format!("node {} ({})", node.id, node.name);
-        let is_own =
-            |it: &&mut Finding| it.code == Check::DISK_HUNG.code && it.message.contains(&subject);
-        if let Some(finding) = cluster.checks.iter_mut().find(is_own) {
-            *finding = Check::NODE_DOWN.finding(finding.message.clone());
-            "down".clone_into(&mut node.state);
-        }
-    }
+    safety::give_up_hung_nodes(cluster, |id| wanted.nodes().all(|it| it.id != id));
 }
 
 /// The progress of the moves that can end without the `skipped` nodes.

@@ -1,6 +1,6 @@
 //! Decides from the status of a cluster whether a node may stop. No I/O.
 
-use ranch_api::admin::{Check, Cluster, Shard};
+use ranch_api::admin::{Check, Cluster, Finding, Shard};
 use ranch_platform::plural::counted_as;
 
 /// Maximum entries that a replica may lack while another node is stopped.
@@ -18,10 +18,25 @@ pub fn blocking_reason(cluster: &Cluster) -> Option<String> {
     (behind > 0).then(|| format!("{shards} a replica that is behind, or no leader"))
 }
 
+/// A node whose disk hangs still answers. If the operator `gives_up` its id, it counts as down.
+pub fn give_up_hung_nodes(cluster: &mut Cluster, gives_up: impl Fn(u32) -> bool) {
+    for node in cluster.nodes.iter_mut().filter(|node| gives_up(node.id)) {
+        let subject = format!("node {} ({})", node.id, node.name);
+        let is_own =
+            |it: &&mut Finding| it.code == Check::DISK_HUNG.code && it.message.contains(&subject);
+        if let Some(finding) = cluster.checks.iter_mut().find(is_own) {
+            *finding = Check::NODE_DOWN.finding(finding.message.clone());
+            "down".clone_into(&mut node.state);
+        }
+    }
+}
+
 /// Like [`blocking_reason`], but accepts that the `skipped` nodes are down, as long as every group
 /// keeps its majority when one more node stops. Each drain checks that too, but not in a dry run.
 pub fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Option<String> {
-    let mut down = cluster.nodes.iter().filter(|node| node.state != "up");
+    let mut rest = cluster.clone();
+    give_up_hung_nodes(&mut rest, |id| skipped.contains(&id));
+    let mut down = rest.nodes.iter().filter(|node| node.state != "up");
     if down.clone().next().is_none() || skipped.is_empty() {
         return blocking_reason(cluster);
     }
@@ -36,7 +51,6 @@ pub fn blocking_reason_without(cluster: &Cluster, skipped: &[u32]) -> Option<Str
             return Some(format!("without the skipped nodes, group {id} cannot spare another one"));
         }
     }
-    let mut rest = cluster.clone();
     let expected = [Check::NODE_DOWN.code, Check::REPLICA_BEHIND.code];
     rest.checks.retain(|finding| !expected.contains(&finding.code.as_str()));
     for group in rest.shards.iter_mut().chain(&mut rest.meta) {
@@ -87,6 +101,15 @@ mod tests {
         assert!(reason(&[1, 2, 5], &[5]).unwrap().contains("group 1 cannot spare"));
         assert_eq!(reason(&[1, 2, 3], &[]).unwrap(), "n5 does not answer");
         assert_eq!(reason(&[1, 2, 3], &[4]).unwrap(), "n5 is down");
+    }
+
+    #[test]
+    fn a_node_with_a_hung_disk_can_be_skipped() {
+        let mut cluster = cluster(&[1, 2, 3]);
+        cluster.nodes[4].state = "up".to_owned();
+        cluster.checks = vec![Check::DISK_HUNG.finding("the disk of node 5 (n5) hangs".to_owned())];
+        assert_eq!(blocking_reason_without(&cluster, &[5]), None);
+        assert!(blocking_reason_without(&cluster, &[4]).unwrap().contains("hangs"));
     }
 
     #[test]
