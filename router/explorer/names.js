@@ -77,6 +77,8 @@ export class Names {
 	#vaults = new Map();
 	/** Notes by their aliases in lowercase. @type {Map<string, string[]>} */
 	#aliases = new Map();
+	/** The aliases that were searched since the last change. @type {Set<string>} */
+	#searched = new Set();
 	isComplete = false;
 
 	/** @param {Pick<Client, 'request' | 'json'>} client @param {string} p */
@@ -129,9 +131,8 @@ export class Names {
 	change(path, exists) {
 		this.set(path, exists);
 		for (const changed of this.#overtaken) changed.set(path, exists);
-		// Its text may have an alias that no note had.
-		for (const [alias, notes] of exists ? this.#aliases : [])
-			if (!notes.length) this.#aliases.delete(alias);
+		// Its text may have gained any alias. Until the next search, links keep their targets.
+		this.#searched = new Set();
 	}
 
 	/** @param {string} path @param {boolean} exists */
@@ -143,7 +144,7 @@ export class Names {
 		if (exists) paths.add(path);
 		else paths.delete(path);
 		for (const [alias, notes] of this.#aliases)
-			if (notes.includes(path)) this.#aliases.delete(alias);
+			if (!exists && notes.includes(path)) this.#aliases.delete(alias);
 		const vault = VAULT_MARK.exec(path)?.[1];
 		if (vault === undefined) return;
 		const marks = this.#vaults.get(vault) ?? new Set();
@@ -330,19 +331,24 @@ export class Names {
 		);
 	}
 
-	/** Looks for each name once. Returns whether it has found an alias. @param {string[]} paths */
+	/** Looks for each name once between two changes. Returns whether it has found an alias. @param {string[]} paths */
 	async learnAliases(paths) {
+		const searched = this.#searched;
 		let length = 0;
 		const wanted = [...new Set(paths)].filter(path => {
-			if (path.includes('/') || this.#aliases.has(fold(path))) return false;
+			if (path.includes('/') || searched.has(fold(path))) return false;
 			length += path.length + 1;
 			return length <= WANTED_LENGTH_MAX;
 		});
 		const found = wanted.length ? await this.findAliases(wanted) : [];
 		// Only now, because a failed or pending search does not show that there is no alias.
-		for (const path of wanted) this.#aliases.set(fold(path), []);
-		for (const {alias, address} of found)
-			this.#aliases.set(fold(alias), [address, ...(this.#aliases.get(fold(alias)) ?? [])]);
+		for (const name of wanted.map(fold)) {
+			const notes = found.filter(({alias}) => fold(alias) === name).map(({address}) => address);
+			// A search from before the last change must not replace a later one.
+			if (searched === this.#searched || !this.#searched.has(name))
+				this.#aliases.set(name, notes.reverse());
+			searched.add(name);
+		}
 		return found.length > 0;
 	}
 

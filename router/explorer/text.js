@@ -200,9 +200,13 @@ export class TextView {
 				const missing = [...new Set(point(false).map(({path}) => path))];
 				for (const path of missing.slice(0, LOOKUPS_MAX)) await names.lookUp(path);
 			}
-			const missing = point(true).map(({path}) => path);
+			point(true);
 			this.#loadEmbeds();
-			if (await names.learnAliases(missing.slice(0, LOOKUPS_MAX))) point(true);
+			const unnamed = this.#links.filter(({target, isWiki, path}) => {
+				return !names.resolve(path, from).exists && !names.followLink(target, isWiki, from).isTitle;
+			});
+			await names.learnAliases([...new Set(unnamed.map(({path}) => path))].slice(0, LOOKUPS_MAX));
+			point(true);
 			this.#loadEmbeds();
 		} catch (error) {
 			// Meanwhile, the links lead to the most likely addresses.

@@ -35,8 +35,8 @@ const sight = (page) =>
   });
 
 /**
- * Waits until a page shows the same as a new tab.
- * @param {Page} page it must have no editor open
+ * Waits until a page shows the same as a new tab, or an unsaved text, which only it has.
+ * @param {Page} page
  * @param {(fresh: Page) => Promise<unknown>} [prepare] opens the same dialog in the new tab
  */
 export async function assertFresh(page, prepare) {
@@ -46,7 +46,7 @@ export async function assertFresh(page, prepare) {
     await fresh.locator('.live[data-state=live]').waitFor();
     await prepare?.(fresh);
     const deadline = Date.now() + TIMEOUT_MS;
-    for (;;) {
+    while (!(await page.locator('body:has(.unsaved:not([hidden])) .editor').count())) {
       const before = await sight(fresh);
       await sleep(QUIET_MS);
       const [expected, shown] = [await sight(fresh), await sight(page)];

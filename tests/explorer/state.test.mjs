@@ -86,6 +86,8 @@ test('backlinks follow a rename, a deletion, a restore and a new note', { skip }
   await ann.write({ 'Mill.md': '---\naliases: [Feed]\n---\n[[Hay]]' });
   await hasBacklinks(page, ['Loft', 'Mill']);
   await page.locator('.markdown a[title="Mill.md"]').waitFor();
+  await ann.write({ 'Mill.md': 'No alias' });
+  await page.locator('.markdown a.missing').waitFor();
 });
 
 test('a restored note leaves the deleted notes', { skip }, async () => {
