@@ -7,7 +7,7 @@ import {perform} from './action.js';
 import {button, copyButton, h, replace} from './dom.js';
 import {load} from './load.js';
 import {movedAway} from './moves.js';
-import {mergeScroll, readScroll, writeScroll} from './scroll.js';
+import {isSameNote, mergeScroll, readScroll, writeScroll} from './scroll.js';
 
 export class Editor {
 	#app;
@@ -247,17 +247,18 @@ export class Editor {
 	 */
 	async #follow(client, isWanted = () => true) {
 		const {draft} = this;
-		const visited = new Set();
-		while (draft.revision && !visited.has(`${draft.p}\n${draft.address}`)) {
-			visited.add(`${draft.p}\n${draft.address}`);
-			const from = draft.address;
-			const move = await movedAway(client, draft, draft.revision);
-			if (!move || !isWanted() || from !== draft.address) break;
-			if (!move.to || !this.#app.drafts.move(this, move.to))
-				return move.to?.address ?? 'a place that your key cannot see';
-			this.#movedFrom ||= from;
-			this.area.ariaLabel = `Text of ${draft.address}`;
-		}
+		const {tenant, p, address: from, revision} = draft;
+		// Only at this address does the revision identify the note. An undo may also lead back there.
+		const origin =
+			draft.origin?.revision === revision ? draft.origin : {tenant, p, address: from, revision};
+		const move = revision > 0 && (await movedAway(client, origin, revision));
+		if (!move || !isWanted() || from !== draft.address) return '';
+		if (!move.to) return 'a place that your key cannot see';
+		if (isSameNote(move.to, draft)) return '';
+		draft.origin = origin;
+		if (!this.#app.drafts.move(this, move.to)) return move.to.address;
+		this.#movedFrom ||= from;
+		this.area.ariaLabel = `Text of ${draft.address}`;
 		return '';
 	}
 

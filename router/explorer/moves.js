@@ -7,7 +7,18 @@ import {encode} from './address.js';
 const VERSIONS_MAX = 200;
 
 /**
- * Null unless a scroll has left its address. `to` is missing if the key cannot see the target.
+ * The deletion with which a scroll has left its address, unless a restore has brought it back.
+ * Later deletions concern other scrolls that have taken the address.
+ * @param {Version[]} versions newest first, all later than the scroll's
+ */
+function departure(versions) {
+	const restored = versions.findIndex(({op, cause}) => op !== 'delete' && cause === 'restore');
+	return (restored < 0 ? versions : versions.slice(0, restored)).findLast(it => it.op === 'delete');
+}
+
+/**
+ * Null unless a scroll has left its address. `to` is where all its moves have led, which may be that
+ * address again. It is missing if the key cannot see a target.
  * @param {Client} client
  * @param {NoteAddress} note
  * @param {number} [revision] of the scroll; without it, only the address's last change counts
@@ -20,19 +31,20 @@ export async function movedAway(client, {tenant, p, address}, revision = 0) {
 			throw error;
 		});
 	/** @type {{ results?: Version[] }} */
-	const {results} = await ask(`history/${encode(address)}`, {
+	const {results = []} = await ask(`history/${encode(address)}`, {
 		p,
 		limit: revision ? VERSIONS_MAX : 1
 	});
-	// A later restore, or a move to this address, may have brought the scroll back.
-	const last = results?.find(
-		version => version.revision > revision && /move|restore/.test(version.cause ?? '')
-	);
-	if (last?.op !== 'delete' || last.cause !== 'move') return null;
+	const later = results.filter(version => version.revision > revision);
+	const left = departure(later);
+	if (left?.cause !== 'move') {
+		const hasMoved = later.some(({op, cause}) => op === 'delete' && cause === 'move');
+		return hasMoved ? {to: {tenant, p, address}} : null;
+	}
 	/** @type {{ changes?: Change[] }} */
-	const {changes} = await ask('watch', {from: last.revision - 2, every: true, wait: 0});
-	const target = changes?.find(change => change.revision === last.revision - 1);
-	return {
-		to: target?.cause === 'move' ? {tenant, p: target.p, address: target.coordinate} : undefined
-	};
+	const {changes} = await ask('watch', {from: left.revision - 2, every: true, wait: 0});
+	const target = changes?.find(change => change.revision === left.revision - 1);
+	if (target?.cause !== 'move') return {};
+	const to = {tenant, p: target.p, address: target.coordinate};
+	return (revision > 0 && (await movedAway(client, to, target.revision))) || {to};
 }

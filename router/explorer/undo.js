@@ -8,6 +8,7 @@ import {count, h, plural} from './dom.js';
 import {Files} from './files.js';
 import {movedAway} from './moves.js';
 import {preview} from './preview.js';
+import {isSameNote} from './scroll.js';
 
 /** @typedef {{ p: string, coordinate: string, change?: string, reason?: string }} Listed */
 /**
@@ -216,7 +217,8 @@ async function endsOf(client, first, undoAt) {
 	if (to?.folder_move) return to.folder_move;
 	if (!to || to.p !== from?.p || to.op !== 'write') return undefined;
 	const note = {tenant: client.tenant, p: to.p, address: to.coordinate};
-	const hasLeft = await movedAway(client, note, to.revision);
+	const move = await movedAway(client, note, to.revision);
+	const hasLeft = move && !(move.to && isSameNote(move.to, note));
 	return hasLeft ? undefined : {from: from.coordinate, to: to.coordinate};
 }
 

@@ -334,6 +334,8 @@ interface Draft extends NoteAddress {
   base: string;
   /** Set if the scroll expires. A plain write would clear its expiry. */
   ttl: string | null;
+  /** Where the note was at a revision, if the text has followed it since. */
+  origin?: NoteAddress & { revision: number };
 }
 
 /** A text, or [kind, attributes?, ...children]. */
