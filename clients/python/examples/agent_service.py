@@ -7,6 +7,7 @@ takes one customer from sign-up to departure. It needs `$RANCH_URL` and `$RANCH_
 # ruff: noqa: INP001, T201 (a script)
 
 import os
+import re
 import sys
 import uuid
 from datetime import datetime, timedelta, timezone
@@ -29,6 +30,9 @@ def sign_up(admin: Ranch, customer: str, request_id: str) -> str:
 
 def open_session(customer: Ranch, user: str) -> Key:
     """Return a key for one user's folder. Keep its id: an undo needs no other record of the key."""
+    # A rule is a pattern, so a user named `*` would get everybody's folders.
+    if not re.fullmatch(r"[a-z][a-z0-9-]*", user):
+        raise ValueError(f"{user!r} is not a user name; use lower-case letters, digits and hyphens")
     end = datetime.now(timezone.utc) + SESSION
     return customer.add_child_key(f"session of {user}", scope=[Rule(f"{user}/")], expires_at=end)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -62,6 +63,13 @@ def test_the_example_service(phext: str) -> None:
     ]
     with Ranch(key=os.environ["RANCH_ADMIN_KEY"]) as admin:
         assert admin.tenant(phext) is None
+
+
+@pytest.mark.parametrize("user", ["*", "a*", "", "ann/x"])
+def test_the_service_refuses_names_that_reach_other_folders(user: str) -> None:
+    example = runpy.run_path(str(Path(__file__).parents[1] / "examples/agent_service.py"))
+    with pytest.raises(ValueError, match="not a user name"):
+        example["open_session"](None, user)
 
 
 def test_shell() -> None:
