@@ -56,9 +56,9 @@ pub async fn trace(
     if !search.gone.is_empty() {
         search.add_changed(&folder.state.trees, steps);
         // Changed files come first, so that a twin without a change does not take their scrolls.
-        search.follow_moves(&mut tenant.remote, Row::has_local_change, |_| true).await?;
+        search.follow_moves(tenant, Row::has_local_change, |_| true).await?;
         match_contents(folder, tenant, &mut search).await?;
-        search.follow_moves(&mut tenant.remote, |_| true, is_new).await?;
+        search.follow_moves(tenant, |_| true, is_new).await?;
     }
     Ok(search.traces)
 }
@@ -105,8 +105,11 @@ impl<'a> Search<'a> {
     }
 
     fn add_changed(&mut self, trees: &Trees, steps: &'a Steps) {
+        // Another scroll may also have moved to the old path of a renamed file.
+        let sources = steps.iter().filter_map(|(action, _)| action.source());
+        let taken = sources.filter(|it| self.traces.replaced.contains(*it));
         // The contents of these files must be checked, even after a move.
-        let paths = paths_of(steps, &Action::Download).filter(|path| {
+        let paths = paths_of(steps, &Action::Download).chain(taken).filter(|path| {
             own_data::marker_named(names::file_name(path)).is_none()
                 && names::gitignore_folder(path).is_none()
         });
@@ -126,7 +129,7 @@ impl<'a> Search<'a> {
     /// Reads the histories of some changed scrolls, until the wanted rows have their partners.
     async fn follow_moves(
         &mut self,
-        remote: &mut impl Remote,
+        Tenant { remote, hints, .. }: &mut Tenant<impl Remote>,
         is_wanted: fn(&Row) -> bool,
         is_candidate: fn(&Row) -> bool,
     ) -> Result<(), SyncError> {
@@ -135,8 +138,10 @@ impl<'a> Search<'a> {
         let file_names: HashSet<_> = wanted.iter().map(|path| names::file_name(path)).collect();
         let candidates = self.changed.iter().filter(|(_, row)| is_candidate(row));
         let mut candidates: Vec<_> = candidates.map(|(path, row)| (*path, *row)).collect();
-        candidates
-            .sort_by_key(|(to, row)| (!is_new(row), !file_names.contains(names::file_name(to))));
+        candidates.sort_by_cached_key(|(to, row)| {
+            let signs = [file_names.contains(names::file_name(to)), hints.is_target_of_move(to)];
+            (!signs.contains(&true), !is_new(row), !signs[0])
+        });
         let mut misses = 0;
         for (to, row) in candidates {
             if wanted.is_empty() || misses == MISSES_MAX {

@@ -126,6 +126,8 @@ pub struct Computer {
     pub has_hidden_rename: bool,
     /// False once a rename has looked like the moves of some notes, or the rule was missing.
     knows_work: bool,
+    /// Whether a folder was renamed since the last complete sync.
+    has_renamed_folder: bool,
     /// The files at some earlier time.
     pub backup: Files,
     /// The number of syncs that it will miss.
@@ -165,7 +167,7 @@ impl Computer {
             shows_work && (!self.has_hidden_rename || self.shows_whole_rename(&files));
         self.set_files(files);
         if is_complete {
-            self.has_hidden_rename = false;
+            (self.has_hidden_rename, self.has_renamed_folder) = (false, false);
             self.sightings.clear();
         }
         self.sightings.push(self.tree.clone());
@@ -218,14 +220,16 @@ impl Computer {
             let unchanged = self.tree.get(path).filter(|old| old.text == file.text);
             file.inode = unchanged.map(|old| old.inode).unwrap_or_else(|| self.new_inode());
         }
+        let has_renamed_folder =
+            self.has_renamed_folder || steps.iter().any(|it| matches!(it, Step::MoveFolder { .. }));
         let is_fair = self.views(&tree).all(|view| {
             view.shows_private_files()
-                && view.shows_replaced_notes()
+                && view.shows_replaced_notes(has_renamed_folder)
                 && !view.feigns_rename()
                 && !view.feigns_restore()
         });
         if is_fair {
-            self.tree = tree;
+            (self.tree, self.has_renamed_folder) = (tree, has_renamed_folder);
         }
         is_fair
     }
@@ -387,7 +391,7 @@ impl View<'_> {
 
     /// A note may lose its path to another one only if it is evident where it has gone. After a
     /// crash, the state may lack the files that the sync has just written.
-    fn shows_replaced_notes(&self) -> bool {
+    fn shows_replaced_notes(&self, has_renamed_folder: bool) -> bool {
         self.seen.iter().all(|(path, old)| {
             let is_replaced = |new: &File| note_of(&new.text) != note_of(&old.text);
             let is_old = |(path, it): (&String, &File)| {
@@ -395,7 +399,14 @@ impl View<'_> {
                 !path.starts_with(TRASH)
                     && ((it.text == old.text && has_arrived) || self.is_same_inode(it, old))
             };
-            !self.now.get(path).is_some_and(is_replaced)
+            // In a renamed folder, its name is enough to take its place.
+            let is_heir = |(at, it): (&String, &File)| {
+                let is_new = has_renamed_folder && !self.seen.contains_key(at);
+                (at == path || (is_new && name_of(at) == name_of(path))) && is_replaced(it)
+            };
+            let is_kept = self.now.get(path).is_some_and(|it| !is_replaced(it));
+            is_kept
+                || !self.now.iter().any(is_heir)
                 || (self.is_sure && self.now.iter().any(is_old))
         })
     }
