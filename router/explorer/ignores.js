@@ -95,11 +95,16 @@ export async function ignored(files, table, diskIgnoresCase, named = new Set()) 
 		}
 	}
 	const temporary = table.temporary.flatMap(text => compile(text, 0, diskIgnoresCase));
+	const secretNames = table.secret_names
+		.flatMap(line => line.split(' '))
+		.flatMap(text => compile(text, 0, true));
 	const copyName = new RegExp(table.copy_name, 'i');
 	for (const [path] of files) {
 		const [steps, names] = [entries(path), path.split(/(?<=\/)/)];
-		const objectionTo = (/** @type {Match[][]} */ steps) =>
-			steps.map((_, at) => objection(steps, at)).find(Boolean);
+		const objectionTo = (/** @type {string[]} */ names, steps = entries(names.join(''))) => {
+			const isSecret = () => names.some(name => secretNames.some(it => it.matches(name)));
+			return steps.map((_, at) => objection(steps, at, isSecret)).find(Boolean);
+		};
 		const asName = (/** @type {string} */ name, /** @type {number} */ at) => {
 			const own = ownersMatch(steps[at] ?? []);
 			if (
@@ -110,11 +115,11 @@ export async function ignored(files, table, diskIgnoresCase, named = new Set()) 
 				return 'a temporary file';
 			const end = name.endsWith('/') ? '/' : '';
 			const original = originals(name.replace(/\/$/, ''), copyName)
-				.map(it => names.with(at, it + end).join(''))
-				.find(it => objectionTo(entries(it)) && !isWanted(steps, at, false));
-			return original && `it may be a copy of ${original}, which is left out`;
+				.map(it => names.with(at, it + end))
+				.find(it => objectionTo(it) && !isWanted(steps, at, false));
+			return original && `it may be a copy of ${original.join('')}, which is left out`;
 		};
-		const reason = objectionTo(steps) ?? names.map(asName).find(Boolean);
+		const reason = objectionTo(names, steps) ?? names.map(asName).find(Boolean);
 		if (reason) reasons.set(path, reason);
 		const own = ownersMatch(steps.at(-1) ?? []);
 		const namesFile = (/** @type {Rule} */ it) =>
@@ -154,10 +159,11 @@ function isWanted(steps, at, needsName) {
 }
 
 /**
- * The rule that lists one entry of a path. Git follows the innermost rule, and any ignore file suffices.
- * @param {Match[][]} steps @param {number} at
+ * The rule that lists one entry of a path. Git follows the innermost rule. Any ignore file suffices, and
+ * so does any file of git's if the path is named like a secret.
+ * @param {Match[][]} steps @param {number} at @param {() => boolean} isSecret
  */
-function objection(steps, at) {
+function objection(steps, at, isSecret) {
 	let isReleased = false;
 	for (const {file, entry, exact} of steps[at] ?? []) {
 		const {path, lines, meant} = file;
@@ -172,7 +178,7 @@ function objection(steps, at) {
 			exact && !exact.isNegated
 				? exact
 				: file.typos.findLast(it => (it.matches(entry) || it.matches(entry, true)) && counts(it));
-		isReleased ||= file.isGit && !!exact && !meant;
+		isReleased ||= file.isGit && !!exact && !meant && !isSecret();
 		if (!rule) continue;
 		const typo = meant ? `the file with that rule needs the name ${meant}` : rule.reading;
 		if ((file.isGit || typo) && isWanted(steps, at, !file.isGit)) continue;

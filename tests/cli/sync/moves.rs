@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use serde_json::json;
+
 use super::{Setup, files, read};
 use crate::support::{cli, save, stdout};
 
@@ -45,4 +47,18 @@ async fn edits_and_deletions_follow_their_notes_and_a_draft_stays() {
     ];
     assert_eq!(found.map(|it| it.replace("two\nthree\n", "")).collect::<Vec<_>>(), expected);
     assert_eq!(setup.run("list").await.lines().count(), expected.len());
+}
+
+#[tokio::test]
+async fn a_draft_stays_although_ranch_mcp_has_the_key_of_its_folder() {
+    let setup = Setup::new().await;
+    save(&setup.a, "drafts/a.md", "synced");
+    setup.sync(&setup.a).await;
+    save(&setup.a, "drafts/new.md", "a draft");
+    let arguments = json!({"from": "notes/drafts/", "to": "notes/public/"});
+    let params = json!({"name": "move_scrolls", "arguments": arguments});
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
+    stdout(&setup.shell(&format!("echo '{call}' | ranch mcp")).await);
+    setup.sync(&setup.a).await;
+    assert_eq!(setup.run("list").await, "notes/drafts/new.md\nnotes/public/a.md\n");
 }

@@ -15,6 +15,8 @@ pub struct NameTable {
     pub copy_name: String,
     /// Rules for the temporary files of editors, browsers and systems, and for the vault marker.
     pub temporary: Vec<String>,
+    /// Rules for visible names that commonly hold secrets if git ignores them, separated by spaces.
+    pub secret_names: Vec<String>,
     /// A mistake in a rule, the expression that finds it, and its replacement.
     pub repairs: Vec<(String, String, String)>,
 }

@@ -18,6 +18,7 @@ use std::sync::LazyLock;
 
 use crate::ignore::Ignore;
 use crate::local::{Local, RuleSource};
+use crate::name_table::TABLE;
 use crate::names::{self, GITIGNORE_FILE, IGNORE_FILE};
 use crate::patterns::{self, Patterns, exception_for};
 use crate::report::Problem;
@@ -36,21 +37,11 @@ const PRIVATE: &str = "
     **/.*/plugins/*/* !**/.*/plugins/*/main.js !**/.*/plugins/*/manifest.json
     !**/.*/plugins/*/styles.css";
 
-/// Visible names that commonly hold secrets, if git ignores them.
-const SENSITIVE: &str = "
-    *.env *.env.* env.json env.y*ml env.sh *.tfstate *.tfstate.* *.tfvars *.tfvars.json
-    secret secrets secret[._-]* secrets[._-]* *[._-]secret *[._-]secrets *[._-]secret[._-]*
-    *[._-]secrets[._-]* *credentials *credentials[._-]* credential.* creds creds.*
-    password passwords password.* passwords.* *passwd token token.* tokens.json
-    *[._-]token *[._-]token.* *apikey* *api[_-]key* keys.json keys.y*ml *[._-]key.json
-    auth.json *service*account*.json *kubeconfig* cookies.txt id_rsa id_dsa id_ecdsa id_ed25519
-    *.pem *.key *.p8 *.p12 *.pfx *.ppk *.jks *.keystore *.kdbx *.ovpn
-    database.yml local_settings.py local.settings.json local.properties wp-config.php";
-
 static PRIVATE_NAMES: LazyLock<Patterns> =
     LazyLock::new(|| Patterns::built_in(PRIVATE.split_whitespace(), false));
-static SENSITIVE_NAMES: LazyLock<Patterns> =
-    LazyLock::new(|| Patterns::built_in(SENSITIVE.split_whitespace(), true));
+static SENSITIVE_NAMES: LazyLock<Patterns> = LazyLock::new(|| {
+    Patterns::built_in(TABLE.secret_names.iter().flat_map(|it| it.split(' ')), true)
+});
 
 /// What is known about a file or scroll, apart from its path.
 #[derive(Clone, Copy, Debug, Default)]

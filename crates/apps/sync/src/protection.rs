@@ -33,7 +33,7 @@ pub struct Protection {
     left_out: BTreeMap<String, Verdict>,
     /// The files of the local tree that contain a secret.
     pub secrets: BTreeMap<String, Problem>,
-    /// The digests of the files among them whose synced scrolls already have all their secrets.
+    /// The digests of the files among them whose synced versions already have all their secrets.
     pub without_new_secrets: BTreeMap<String, Digest>,
     /// See [`Outcome::despite_git`](crate::Outcome::despite_git).
     pub despite_git: BTreeMap<String, String>,
@@ -195,8 +195,13 @@ impl Protection {
 
     /// The problem of a file that may contain a secret which its scroll lacks.
     pub fn new_secret(&self, path: &str, row: &Row) -> Option<&Problem> {
+        self.secrets.get(path).filter(|_| row.remote.is_none() || self.has_own_secret(path, row))
+    }
+
+    /// Whether a file may contain a secret that its synced version lacks.
+    pub fn has_own_secret(&self, path: &str, row: &Row) -> bool {
         let is_cleared = |digest| self.without_new_secrets.get(path) == Some(&digest);
-        self.secrets.get(path).filter(|_| !row.local.is_some_and(|file| is_cleared(file.digest)))
+        self.secrets.contains_key(path) && !row.local.is_some_and(|file| is_cleared(file.digest))
     }
 
     /// Brings what the planner needs to know up to date with the trees.

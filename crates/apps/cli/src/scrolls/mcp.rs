@@ -223,9 +223,11 @@ impl Message {
     async fn send(&self, http: &Http, uses_login: bool) -> Result<Option<Value>, ClientError> {
         let wait_s = self.json["params"]["arguments"]["wait"].as_u64().unwrap_or(0);
         let http = http.held_for(Duration::from_secs(wait_s).min(WAIT_MAX));
-        // The router then records the agent's changes apart from those of the login's owner.
+        // The router then records the agent's changes apart from those of the key's owner. Moves
+        // always need that: a synced folder may use the same key, and its new files would follow.
+        let is_apart = uses_login || self.json["params"]["name"] == "move_scrolls";
         let call = self.call();
-        let call = if uses_login { call.with_header("x-ranch-agent", "mcp") } else { call };
+        let call = if is_apart { call.with_header("x-ranch-agent", "mcp") } else { call };
         let mut attempts = Attempts::new(&http, &call);
         loop {
             let answer = match http.send(attempts.call()).await {

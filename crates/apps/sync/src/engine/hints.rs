@@ -3,9 +3,9 @@
 //!
 //! The checksums are not stored, because each row would grow. Without one, a scroll is downloaded.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Steps;
 use super::folders::paths_of;
@@ -24,27 +24,37 @@ pub struct Hint {
     pub is_executable: bool,
 }
 
-/// What the changes have said about versions of scrolls, by a hash of path and revision.
+/// What the changes have said about scrolls.
 #[derive(Default)]
-pub struct Hints(HashMap<u64, Hint>);
+pub struct Hints {
+    /// By a hash of path and revision.
+    versions: HashMap<u64, Hint>,
+    /// Hashes of the paths to which scrolls were moved.
+    targets: HashSet<u64>,
+}
 
 impl Hints {
     pub fn add(&mut self, change: &Change) {
         // A new scroll may be a lock, which shows only when it is read.
         let is_move = change.cause == Some(ChangeCause::Move);
         let scroll = change.scroll.filter(|it| is_move || it.size > LOCK_BYTES_MAX);
+        self.targets.extend(scroll.filter(|_| is_move).map(|_| xxh3_64(change.path.as_bytes())));
         if let (Some(scroll), Some(checksum)) = (scroll, change.checksum) {
             let hint = Hint { checksum, is_executable: change.is_executable };
-            self.0.insert(key(&change.path, scroll), hint);
+            self.versions.insert(key(&change.path, scroll), hint);
         }
     }
 
     pub fn clear(&mut self) {
-        self.0 = HashMap::new();
+        *self = Self::default();
+    }
+
+    pub fn is_target_of_move(&self, path: &str) -> bool {
+        self.targets.contains(&xxh3_64(path.as_bytes()))
     }
 
     pub fn get(&self, path: &str, scroll: RemoteFile) -> Option<Hint> {
-        self.0.get(&key(path, scroll)).copied()
+        self.versions.get(&key(path, scroll)).copied()
     }
 
     /// Records the scrolls among the downloads that equal their files. Returns whether there were
@@ -100,7 +110,7 @@ impl Hints {
         let Hint { checksum, is_executable } = self.get(path, scroll)?;
         let contents = read(folder, path, scroll.size)?;
         // Each hint is used once, so that a file is not read again in each round.
-        self.0.remove(&key(path, scroll));
+        self.versions.remove(&key(path, scroll));
         if contents.checksum != checksum {
             return None;
         }

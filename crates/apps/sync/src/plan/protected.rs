@@ -13,9 +13,14 @@ impl Input<'_> {
         self.protection.leaves_out(self.trees, path)
     }
 
-    /// Whether nothing in the ranch may cause a file to be removed or renamed.
+    /// Whether nothing in the ranch may cause a file to be removed or set aside.
     pub(super) fn is_pinned(&self, path: &str) -> bool {
-        self.protection.secrets.contains_key(path)
+        self.protection.secrets.contains_key(path) || self.keeps_name(path)
+    }
+
+    /// Whether a file may not even follow its scroll to another path.
+    pub(super) fn keeps_name(&self, path: &str) -> bool {
+        self.protection.has_own_secret(path, &self.trees.get(path))
             || self.protection.keeps_file(path)
             || self.holds.until(path) == Some(Until::Round)
             || self.protection.check_place(path).is_err()
@@ -29,10 +34,13 @@ pub fn withhold<'a>(input: Input<'a>, plan: &mut Plan<'a>) {
         let check_change = || input.protection.check_place(path);
         let consent = match action {
             _ if input.holds.until(path) == Some(Until::Round) => return false,
-            Action::Upload
-                if input.protection.new_secret(path, &input.trees.get(path)).is_some() =>
-            {
+            Action::Upload if input.protection.has_own_secret(path, &input.trees.get(path)) => {
                 return false;
+            }
+            // The scroll is gone. The edit may follow a move, but must not undo a deletion.
+            Action::Upload if has_secret && input.trees.get(path).remote.is_none() => {
+                *action = Action::Forget;
+                Ok(())
             }
             // The user still needs the file after deleting a leaked key from the ranch.
             Action::RemoveLocal | Action::SetAside if has_secret => {

@@ -167,3 +167,19 @@ fn a_list_of_passwords_gets_no_further_rows() {
     setup.sync();
     assert_eq!(setup.scroll("a.csv").as_deref(), Some(list));
 }
+
+#[test]
+fn a_note_with_a_stored_credential_follows_its_scroll() {
+    let note = |first: &str| format!("{first}\n\ntwo\n{}\n", token("1"));
+    for (first, follows) in [("one", true), ("mine", true), (&token("2"), false)] {
+        let setup = Setup::new(&[]);
+        setup.put("a.md", Some(&note("one")));
+        setup.sync();
+        setup.save("a.md", &note(first));
+        setup.move_scroll("a.md", "d/b.md");
+        setup.sync();
+        assert_eq!(setup.scrolls(), ["d/b.md"]);
+        assert_eq!(setup.scroll("d/b.md"), Some(note(if follows { first } else { "one" })));
+        assert_eq!(setup.file("a.md"), (!follows).then(|| note(first)));
+    }
+}

@@ -329,3 +329,16 @@ fn an_edit_follows_the_first_of_two_notes_that_have_taken_the_same_way() {
     setup.move_scrolls(&[("b.md", "c.md"), ("a.md", "b.md")]);
     setup.assert_notes("b.md=dairy c.md=mill+", 0);
 }
+
+#[test]
+fn an_edit_finds_its_renamed_note_among_many_new_ones() {
+    let setup = Setup::new(&[("y.md", "mill")]);
+    setup.edit(0, "y.md");
+    setup.move_scrolls(&[("y.md", "z.md")]);
+    for number in 0..450 {
+        setup.create(CLIENT, &format!("{number}.md"), &number.to_string());
+    }
+    setup.sync(&[0]);
+    let scrolls = setup.0.tenant.borrow().files();
+    assert!(scrolls["z.md"].ends_with(EDIT.as_bytes()) && !scrolls.contains_key("y.md"));
+}

@@ -167,7 +167,7 @@ impl<L: Local> SyncedFolder<L> {
 
     fn digest_without_new_secret(&mut self, path: &str) -> Option<Digest> {
         let row = self.row(path);
-        let (file, synced) = (row.local?, row.remote.and(row.synced)?);
+        let (file, synced) = (row.local?, row.synced?);
         if file.digest == synced.digest {
             return Some(file.digest);
         }
