@@ -150,14 +150,6 @@ pub fn follow_remote_deletions<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan
 /// a conflict, and so are two different renames.
 pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &mut Plan<'a>) {
     let Input { trees, traces, .. } = input;
-    for (to, Origin { path: from, .. }) in &traces.origins {
-        // A deletion waits until the new path has forgotten the note that was there.
-        let forgets = |path: &str| plan.actions.get(path) == Some(&Action::Forget);
-        let is_deleted = trees.get(from).local.is_none() && !renamed.contains_key(from.as_str());
-        if is_deleted && forgets(to) && forgets(from) {
-            plan.actions.remove(from.as_str());
-        }
-    }
     let is_planned = |(to, Origin { path: from, .. }): &(&String, &Origin)| {
         let source = trees.get(from);
         let may_move = || {

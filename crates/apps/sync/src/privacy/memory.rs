@@ -417,13 +417,9 @@ impl<'a> Missing<'a> {
         names::gitignore_folder(path).is_none().then_some(mark.kind())
     }
 
-    /// The path of a file with this name and size that has vanished in the present run. A note may
-    /// have been edited, so its size does not count.
+    /// The path of a file with this name and size that has vanished in the present run.
     pub fn path_of(&self, name: &str, size: u64) -> Option<&'a str> {
-        let &(path, mark) = self.vanished.get(name)?;
-        (mark.size == size
-            || (names::is_document(name) && !names::folders_of(path).any(names::is_build_folder)))
-        .then_some(path)
+        self.vanished.get(name).filter(|(_, mark)| mark.size == size).map(|(path, _)| *path)
     }
 }
 

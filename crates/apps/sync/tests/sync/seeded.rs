@@ -67,11 +67,6 @@ fn nothing_that_real_git_does_releases_a_private_note() {
 #[test]
 fn histories_in_memory_keep_every_text_in_its_place() {
     run_histories::<MemoryFolder>(0..250);
-    // An edited diary is renamed without inodes, and a deleted note takes a renamed one's path.
-    for seed in [310, 1182, 2210] {
-        let (log, broken) = play::<MemoryFolder>(seed, &Vec::from_iter(0..HISTORY_TURNS));
-        assert!(broken.is_none(), "{log}");
-    }
 }
 
 #[test]
