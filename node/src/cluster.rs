@@ -24,6 +24,15 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    pub(crate) fn new(
+        node: NodeId,
+        links: Arc<Links>,
+        feed: Arc<MetaFeed>,
+        leaders: LeaderTracker,
+    ) -> Self {
+        Self { node, links, feed, leaders, disk_waits: DiskWaits::default() }
+    }
+
     /// This node's copy of the cluster metadata. The meta group cannot apply entries while the
     /// guard lives.
     pub(crate) fn directory(&self) -> RwLockReadGuard<'_, Directory> {

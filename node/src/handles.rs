@@ -33,7 +33,6 @@ use crate::embeddings::Embeddings;
 use crate::error::NodeError;
 use crate::gossip::PeerReports;
 use crate::gossip::disk_admission::DiskAdmission;
-use crate::gossip::disk_waits::DiskWaits;
 use crate::gossip::exchange::Gossiper;
 use crate::gossip::leader_tracker::LeaderTracker;
 use crate::gossip::log_positions::LogPositions;
@@ -117,13 +116,7 @@ impl Handles {
         feed.set_freshness(Freshness::Behind);
         let leaders = LeaderTracker::default();
         let groups = Arc::new(Groups::new(node, leaders.clone()));
-        let cluster = Arc::new(Cluster {
-            node,
-            links: links.clone(),
-            feed: feed.clone(),
-            leaders,
-            disk_waits: DiskWaits::default(),
-        });
+        let cluster = Arc::new(Cluster::new(node, links.clone(), feed.clone(), leaders));
 
         let fence = Arc::new(Fence::open(dir)?);
         fence.disconnect(&links);

@@ -18,6 +18,8 @@ export class Editor {
 	/** The save in progress. @type {Job | undefined} */
 	#job;
 	#saveAgain = false;
+	/** Whether the note that the draft began with has been deleted. */
+	#isDeleted = false;
 	#isClosed = false;
 	#hasReturns = false;
 	/** Whether the note has a change that the editor has not looked at. */
@@ -225,7 +227,7 @@ export class Editor {
 		this.area.readOnly = true;
 		text = this.text;
 		const lost = await this.#follow(client);
-		revision = lost ? 0 : await mergeScroll(client, draft, draft.revision, text);
+		revision = lost || this.#isDeleted ? 0 : await mergeScroll(client, draft, draft.revision, text);
 		if (revision) return {revision, text, isMerged: !this.#movedFrom, mayDiffer: true};
 		const theirs = await readScroll(client, draft);
 		const isText = theirs.revision > 0 && !theirs.type && !theirs.isCut && !lost;
@@ -252,6 +254,7 @@ export class Editor {
 		const origin =
 			draft.origin?.revision === revision ? draft.origin : {tenant, p, address: from, revision};
 		const move = revision > 0 && (await movedAway(client, origin, revision));
+		this.#isDeleted = Boolean(move && move.isDeleted);
 		if (!move || !isWanted() || from !== draft.address) return '';
 		if (!move.to) return 'a place that your key cannot see';
 		if (isSameNote(move.to, draft)) return '';

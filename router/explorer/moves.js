@@ -18,11 +18,12 @@ function departure(versions) {
 
 /**
  * Null unless a scroll has left its address. `to` is where all its moves have led, which may be that
- * address again. It is missing if the key cannot see a target.
+ * address again. It is missing if the key cannot see a target. `isDeleted` says that the scroll has
+ * ended there, so any scroll at that address is another one.
  * @param {Client} client
  * @param {NoteAddress} note
  * @param {number} [revision] of the scroll; without it, only the address's last change counts
- * @returns {Promise<{ to?: NoteAddress } | null>}
+ * @returns {Promise<{ to?: NoteAddress, isDeleted?: boolean } | null>}
  */
 export async function movedAway(client, {tenant, p, address}, revision = 0) {
 	const ask = (/** @type {string} */ path, /** @type {RequestOptions['params']} */ params) =>
@@ -39,6 +40,7 @@ export async function movedAway(client, {tenant, p, address}, revision = 0) {
 	const left = departure(later);
 	if (left?.cause !== 'move') {
 		const hasMoved = later.some(({op, cause}) => op === 'delete' && cause === 'move');
+		if (left && revision > 0) return {to: {tenant, p, address}, isDeleted: true};
 		return hasMoved ? {to: {tenant, p, address}} : null;
 	}
 	/** @type {{ changes?: Change[] }} */

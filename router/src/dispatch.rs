@@ -274,7 +274,9 @@ fn exempt(app: &App, route: &Route, method: &Method, identity: &mut Identity) {
     let Identity::Tenant(caller) = identity else { return };
     let is_eligible = route.audience == Audience::KeyHolders && method != Method::POST;
     let Some(hash) = caller.shard.key.filter(|_| is_eligible).map(RequestKey::hash) else { return };
-    if app.key_commands.admit(&hex::encode(&hash.0), key_commands::BURST).is_err() {
+    let burst = app.directory().read().tenants.get(&caller.tenant).map(key_commands::burst);
+    let burst = burst.unwrap_or(key_commands::BURST);
+    if app.key_commands.admit(&hex::encode(&hash.0), burst).is_err() {
         return;
     }
     caller.limited = false;

@@ -117,11 +117,15 @@ impl History {
                 "is stopped"
             }
             5 => {
-                members.iter().for_each(|id| world.host(*id).stop());
+                for id in &members {
+                    world.host(*id).stop();
+                }
                 "and all others are stopped"
             }
             6 => {
-                members.iter().for_each(|id| world.host(*id).router = None);
+                for id in &members {
+                    world.host(*id).router = None;
+                }
                 "and all others lose their routers"
             }
             7 | 8 if serves => {

@@ -12,8 +12,8 @@ const move = (from, to, cause = 'move') => [
   [from, 'delete', cause],
 ];
 
-/** Where the note is that had the address `a` at revision 1. @param {Step[]} steps */
-async function addressAfter(steps) {
+/** What became of the note that had the address `a` at revision 1. @param {Step[]} steps */
+function fateAfter(steps) {
   const changes = steps.map(([coordinate, op, cause], i) => ({
     p: 'p',
     coordinate,
@@ -27,7 +27,7 @@ async function addressAfter(steps) {
       ? { changes: changes.filter((it) => it.revision > params.from) }
       : { results: changes.filter((it) => path === `history/${it.coordinate}`).reverse() };
   const client = /** @type {any} */ ({ json });
-  return (await movedAway(client, { tenant: '', p: 'p', address: 'a' }, 1))?.to?.address;
+  return movedAway(client, { tenant: '', p: 'p', address: 'a' }, 1);
 }
 
 /** @type {[name: string, steps: Step[], expected: string | undefined][]} */
@@ -48,6 +48,16 @@ const CASES = [
 
 for (const [name, steps, expected] of CASES) {
   test(`a note is found after ${name}`, async () => {
-    assert.equal(await addressAfter(steps), expected);
+    assert.equal((await fateAfter(steps))?.to?.address, expected);
   });
 }
+
+test('a new note with the name of a deleted one is another note', async () => {
+  const replaced = await fateAfter([...move('a', 'b'), ['b', 'delete'], ['b', 'write']]);
+  assert.deepEqual([replaced?.to?.address, replaced?.isDeleted], ['b', true]);
+  const restored = await fateAfter([
+    ['a', 'delete'],
+    ['a', 'write', 'restore'],
+  ]);
+  assert.equal(restored, null);
+});

@@ -99,8 +99,8 @@ impl Effects {
         sizes: Option<&ClusterPlan>,
     ) -> Self {
         let (before, after) = layouts(known, replicas);
-        let sized = known.status.zip(sizes);
-        let disks = sized.map_or_default(|it| forecast(known, it, &after, before != after));
+        let measured = known.status.zip(sizes);
+        let disks = measured.map_or_default(|it| forecast(known, it, &after, before != after));
         let listed = known.wanted.config.nodes.iter().map(|it| (it.id, &it.name));
         let names: BTreeMap<_, _> =
             listed.chain(removals.iter().map(|it| (it.id, &it.name))).collect();

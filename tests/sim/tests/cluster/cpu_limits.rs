@@ -103,6 +103,7 @@ fn a_starved_router_reconnects_to_a_starved_node() {
             () = write => {}
             () = take_turns => unreachable!("the turns never end"),
         }
-        [router, node].into_iter().for_each(|host| ranch.cluster.resume(host));
+        ranch.cluster.resume(router);
+        ranch.cluster.resume(node);
     });
 }

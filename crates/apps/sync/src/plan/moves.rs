@@ -165,9 +165,8 @@ pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &m
             && (source.has_lost_file() || may_move())
     };
     let is_clear = |to: &str, from: &str| {
-        !renamed.contains_key(from)
-            && !trees.get(from).is_unclear()
-            && !(traces.doubtful.contains(to) && trees.get(from).has_local_change())
+        let is_doubtful = traces.doubtful.contains(to) && trees.get(from).has_local_change();
+        !(renamed.contains_key(from) || trees.get(from).is_unclear() || is_doubtful)
     };
     let is_free = |to: &str| {
         trees.get(to).synced.is_none()

@@ -108,7 +108,7 @@ fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
 fn rules_follow_a_renamed_folder() {
     let renames: [fn(&World<DiskFolder>, &str, &str); 5] = [
         |it, from, to| {
-            let _ = it.tenant.borrow_mut().rename(&format!("{from}/"), &format!("{to}/")).unwrap();
+            it.tenant.borrow_mut().rename(&format!("{from}/"), &format!("{to}/")).unwrap();
         },
         |it, from, to| it.move_folder(0, from, to),
         |it, from, to| {

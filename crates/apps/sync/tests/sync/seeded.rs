@@ -108,7 +108,9 @@ fn play<F: Syncable>(seed: u64, turns: &[u64]) -> (String, Option<String>) {
     let mut history = History::<F>::new(seed);
     let panic = catch_unwind(AssertUnwindSafe(|| history.play(turns))).err();
     let message = panic.map(|it| it.downcast::<String>().map_or_default(|message| *message));
-    message.iter().for_each(|message| history.world.note(message.clone()));
+    for message in &message {
+        history.world.note(message.clone());
+    }
     let promise = message.map(|it| it.replace(|it: char| it.is_ascii_digit(), ""));
     let promise = promise.map(|it| it.split(": ").next().unwrap_or_default().to_owned());
     (history.world.log.borrow().join("\n"), promise)

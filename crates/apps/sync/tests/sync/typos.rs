@@ -13,6 +13,8 @@ use crate::world::World;
 use crate::world::folder::{DiskFolder, Folder as _};
 use crate::world::git::git;
 
+type RuleFiles = BTreeMap<String, String>;
+
 /// Rules, the files that they keep back, and the files that are uploaded. The explorer's tests use
 /// the same examples.
 type Example = (String, Vec<String>, Vec<String>);
@@ -23,7 +25,7 @@ struct Examples {
     valid: Vec<Example>,
     misnamed: Vec<String>,
     /// As the examples above, with several files of rules by their paths.
-    folders: Vec<(BTreeMap<String, String>, Vec<String>, Vec<String>)>,
+    folders: Vec<(RuleFiles, Vec<String>, Vec<String>)>,
     /// A rule, a file, and whether the rule releases its credentials.
     credentials: Vec<(String, String, bool)>,
     random: Alphabets,

@@ -83,8 +83,8 @@ impl<F: Syncable> History<F> {
         assert!(result.as_ref().err().is_none_or(|it| !is_complete && it.is_transient()));
         self.computers[who].note_sync(self.world.machines[who].folder.files(), is_complete);
         let (files, scrolls) = (self.files(who), self.world.tenant.borrow().files());
-        let changes = self.world.tenant.borrow().changes(revision).unwrap().changes;
-        self.computers[1 - who].has_hidden_rename |= changes.iter().any(|change| {
+        let recorded = self.world.tenant.borrow().changes(revision).unwrap().changes;
+        self.computers[1 - who].has_hidden_rename |= recorded.iter().any(|change| {
             change.path.ends_with(WORK_INDEX) && change.folder_move.is_none() && revision > 0
         });
         self.oracle.check_sync(&before, &files, &scrolls);

@@ -37,9 +37,9 @@ impl<F: Syncable> History<F> {
         let place = self.any(0..3);
         rules[place] += if place == 2 { INNER_WORK_RULE } else { WORK_RULE };
         rules[place] += "\n";
-        rules[self.any(0..2)] += &format!("{DIARY_RULE}\n");
+        rules[self.any(0..2)].extend([DIARY_RULE, "\n"]);
         if self.world.happens(700) {
-            rules[0] += &format!("{TRASH_RULE}\n");
+            rules[0].extend([TRASH_RULE, "\n"]);
         }
         let [own, outer, inner] = rules;
         for who in 0..2 {

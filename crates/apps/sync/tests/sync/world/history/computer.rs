@@ -116,6 +116,7 @@ struct File {
 type Tree = BTreeMap<String, File>;
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Computer {
     has_inodes: bool,
     tree: Tree,
@@ -218,7 +219,7 @@ impl Computer {
         }
         for (path, file) in tree.iter_mut().filter(|_| tool == Tool::Git) {
             let unchanged = self.tree.get(path).filter(|old| old.text == file.text);
-            file.inode = unchanged.map(|old| old.inode).unwrap_or_else(|| self.new_inode());
+            file.inode = unchanged.map_or_else(|| self.new_inode(), |old| old.inode);
         }
         let has_renamed_folder =
             self.has_renamed_folder || steps.iter().any(|it| matches!(it, Step::MoveFolder { .. }));
