@@ -253,8 +253,8 @@ export class Editor {
 		// Only at this address does the revision identify the note. An undo may also lead back there.
 		const origin =
 			draft.origin?.revision === revision ? draft.origin : {tenant, p, address: from, revision};
-		const move = revision > 0 && (await movedAway(client, origin, revision));
-		this.#isDeleted = Boolean(move && move.isDeleted);
+		const move = revision > 0 ? await movedAway(client, origin, revision) : null;
+		this.#isDeleted = Boolean(move?.isDeleted);
 		if (!move || !isWanted() || from !== draft.address) return '';
 		if (!move.to) return 'a place that your key cannot see';
 		if (isSameNote(move.to, draft)) return '';
