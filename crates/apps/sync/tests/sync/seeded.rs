@@ -108,7 +108,7 @@ fn play<F: Syncable>(seed: u64, turns: &[u64]) -> (String, Option<String>) {
     let mut history = History::<F>::new(seed);
     let panic = catch_unwind(AssertUnwindSafe(|| history.play(turns))).err();
     let message = panic.map(|it| it.downcast::<String>().map_or_default(|message| *message));
-    for message in &message {
+    if let Some(message) = &message {
         history.world.note(message.clone());
     }
     let promise = message.map(|it| it.replace(|it: char| it.is_ascii_digit(), ""));

@@ -218,8 +218,8 @@ impl Computer {
             return false;
         }
         for (path, file) in tree.iter_mut().filter(|_| tool == Tool::Git) {
-            let unchanged = self.tree.get(path).filter(|old| old.text == file.text);
-            file.inode = unchanged.map_or_else(|| self.new_inode(), |old| old.inode);
+            let kept = self.tree.get(path).filter(|old| old.text == file.text).map(|old| old.inode);
+            file.inode = kept.unwrap_or_else(|| self.new_inode());
         }
         let has_renamed_folder =
             self.has_renamed_folder || steps.iter().any(|it| matches!(it, Step::MoveFolder { .. }));
