@@ -121,7 +121,7 @@ fn count_folders<'a>(moves: &[(&'a str, &'a str)]) -> BTreeMap<(&'a str, &'a str
 
 /// The folders in which two paths continue alike, innermost first: `a/c` and `b/c`, then `a` and
 /// `b`, for `a/c/d` and `b/c/d`.
-fn changed_folders<'a>(from: &'a str, to: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+pub fn changed_folders<'a>(from: &'a str, to: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
     let folders = names::folders_of(from).rev().zip(names::folders_of(to).rev());
     folders.take_while(move |(old, new)| from[old.len()..] == to[new.len()..])
 }

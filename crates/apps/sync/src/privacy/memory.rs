@@ -165,6 +165,11 @@ impl Memory {
         self.paths_by_id.contains_key(&id)
     }
 
+    /// Whether the last scan of a path has left out this file there.
+    pub fn has_seen(&self, path: &str, id: u64) -> bool {
+        self.marks.get(path).is_some_and(|mark| mark.id == id && mark.missing_since_s.is_none())
+    }
+
     /// The path at which a file was last left out.
     pub fn path_of(&self, id: u64) -> Option<&str> {
         self.paths_by_id.get(&id).map(String::as_str)
@@ -417,9 +422,9 @@ impl<'a> Missing<'a> {
         names::gitignore_folder(path).is_none().then_some(mark.kind())
     }
 
-    /// The path of a file with this name and size that has vanished in the present run.
-    pub fn path_of(&self, name: &str, size: u64) -> Option<&'a str> {
-        self.vanished.get(name).filter(|(_, mark)| mark.size == size).map(|(path, _)| *path)
+    /// The path and size of a file with this name that has vanished in the present run.
+    pub fn named(&self, name: &str) -> Option<(&'a str, u64)> {
+        self.vanished.get(name).map(|(path, mark)| (*path, mark.size))
     }
 }
 

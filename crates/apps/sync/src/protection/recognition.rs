@@ -7,6 +7,7 @@ use super::facts_of;
 use crate::local::{Local, Stat};
 use crate::merge::TEXT_BYTES_MAX;
 use crate::names;
+use crate::plan::folders::changed_folders;
 use crate::privacy::memory::{Kind, Memory};
 use crate::privacy::{Facts, Privacy, Verdict};
 use crate::state::State;
@@ -87,7 +88,7 @@ pub fn renamed_folders(
 ) -> BTreeSet<(String, String)> {
     let is_new = |(path, stat): &&(String, Stat)| {
         path.contains('/')
-            && memory.path_of(stat.id) != Some(path.as_str())
+            && !memory.has_seen(path, stat.id)
             && (trees.get(path).local.is_none() || trees.get(path).file_id != stat.id)
     };
     let new: Vec<_> = files.iter().filter(is_new).collect();
@@ -112,16 +113,29 @@ pub fn renamed_folders(
     });
     // For each pair of folders: whether the only sign is one file that has kept its id.
     let mut signs = BTreeMap::new();
+    let mut namesakes = BTreeMap::<_, usize>::new();
     for (path, Stat { id, size, .. }) in new {
         let name = names::file_name(path);
         let moved = memory.path_of(*id).or_else(|| ids.get(id).copied());
-        let alike = || missing.path_of(name, *size).or_else(|| gone.get(&(name, *size)).copied());
-        let Some(old) = moved.or_else(alike) else { continue };
-        let pairs = names::folders_of(old).rev().zip(names::folders_of(path).rev());
-        for pair in pairs.take_while(|(from, to)| old[from.len()..] == path[to.len()..]) {
+        let namesake = moved.is_none().then(|| missing.named(name)).flatten();
+        for pair in namesake.into_iter().flat_map(|(old, _)| changed_folders(old, path)) {
+            *namesakes.entry(pair).or_default() += 1;
+        }
+        let alike = namesake.filter(|(_, old_size)| old_size == size).map(|(old, _)| old);
+        let Some(old) = moved.or(alike).or_else(|| gone.get(&(name, *size)).copied()) else {
+            continue;
+        };
+        for pair in changed_folders(old, path) {
             signs.entry(pair).and_modify(|it| *it = false).or_insert(moved.is_some());
         }
     }
+    // An edited file keeps only its name. One `README.md` among many files is no sign, though.
+    let mut vanished = HashMap::<_, usize>::new();
+    for folder in memory.vanished.iter().flat_map(|path| names::folders_of(path)) {
+        *vanished.entry(folder).or_default() += 1;
+    }
+    namesakes.retain(|(from, _), count| vanished.get(from).is_some_and(|all| *all <= 2 * *count));
+    signs.extend(namesakes.into_keys().map(|pair| (pair, false)));
     // An editor that still has a note open makes the old folder again.
     let is_recreated = |folder: &str| {
         let mut notes = trees.below(folder).filter(|(_, row)| row.synced.is_some()).peekable();

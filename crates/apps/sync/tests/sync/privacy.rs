@@ -1,15 +1,16 @@
 //! R20: what is left out stays out, git's rules come from everywhere, and a sync can say why.
 
 use std::fs;
+use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use ranch_sync::names::{self, Naming};
 use ranch_sync::{Deletions, Disk, Explanation, Local, Options, Problem};
 
 use crate::protection::{Setup, suggested};
-use crate::world::World;
 use crate::world::folder::{DiskFolder, Folder};
 use crate::world::git::{COPIES, git};
+use crate::world::{MemoryFolder, World};
 
 const AGENT_RULES: &str = "*\n!*/\n!*.py\n";
 
@@ -101,6 +102,59 @@ fn a_rule_that_an_inner_ignore_file_loses_keeps_applying() {
     fs::remove_file(world.machines[0].folder.path().join("d/.ranchignore")).unwrap();
     add_and_sync(&["d/e/my-1.md", "d/e/top.md", "d/top.md", "my-2.md"]);
     let expected = ["d/a.md", "d/e/top.md", "d/my-cv.md", "my-2.md"];
+    assert!(world.tenant.borrow().files().keys().eq(expected));
+}
+
+/// A synced folder without inodes, whose `Diary/` has these files and is left out.
+fn diary_without_inodes(files: &[&str]) -> Rc<World<MemoryFolder>> {
+    let world = World::<MemoryFolder>::new(0, Naming::default());
+    world.machines[0].has_inodes.set(false);
+    world.machines[0].folder.set_ignore_file("/Diary/");
+    world.write(0, "Drafts/idea.md", b"public");
+    for name in files {
+        world.write(0, &format!("Diary/{name}"), name.as_bytes());
+    }
+    world.sync_with(0, Options::default()).unwrap();
+    world
+}
+
+#[test]
+fn a_renamed_folder_stays_out_although_its_only_file_was_edited() {
+    for name in ["monday.md", "weight.csv"] {
+        let world = diary_without_inodes(&[name]);
+        world.write(0, &format!("Diary/{name}"), b"a longer private text");
+        world.move_folder(0, "Diary", "Journal");
+        world.sync_with(0, Options::default()).unwrap();
+        world.write(0, "Journal/tuesday.md", b"private");
+        world.sync_with(0, Options::default()).unwrap();
+        assert!(world.tenant.borrow().files().keys().eq(["Drafts/idea.md"]));
+    }
+}
+
+#[test]
+fn one_common_name_does_not_make_a_new_folder_a_left_out_one() {
+    let world = diary_without_inodes(&["README.md", "monday.md", "tuesday.md"]);
+    let folder = &world.machines[0].folder;
+    for path in folder.files().keys().filter(|it| it.starts_with("Diary/")) {
+        folder.delete(path);
+    }
+    world.write(0, "Shop/README.md", b"a public text");
+    world.write(0, "Shop/prices.md", b"public too");
+    world.sync_with(0, Options::default()).unwrap();
+    assert!(world.tenant.borrow().files().contains_key("Shop/prices.md"));
+}
+
+#[test]
+fn a_folder_does_not_become_a_left_out_one_when_the_sync_moves_its_notes_away() {
+    let world = diary_without_inodes(&["monday.md"]);
+    assert!(world.machines[0].folder.move_file("Diary/monday.md", "Drafts/monday.md"));
+    world.tenant.borrow_mut().rename("Drafts/", "Public/").unwrap();
+    // New rules cause a second scan in the same run.
+    world.tenant.borrow_mut().put(".gitignore", Some(b"*.log"));
+    world.sync_with(0, Options::default()).unwrap();
+    world.write(0, "Drafts/new.md", b"new");
+    world.sync_with(0, Options::default()).unwrap();
+    let expected = [".gitignore", "Drafts/new.md", "Public/idea.md"];
     assert!(world.tenant.borrow().files().keys().eq(expected));
 }
 

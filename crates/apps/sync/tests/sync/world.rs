@@ -84,7 +84,7 @@ pub struct Machine<F: Syncable> {
     is_running: Cell<bool>,
     has_crashed: Cell<bool>,
     /// Without them, as on Windows, a sync gets no ids of files and folders.
-    has_inodes: Cell<bool>,
+    pub has_inodes: Cell<bool>,
     sightings: Sightings,
 }
 
