@@ -364,7 +364,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             Action::Forget => paths.iter().for_each(|path| folder.state.trees.forget(path)),
             Action::Suspend(is_suspended) => folder.state.trees.suspend(&paths, *is_suspended),
             Action::Overrule(side) => folder.state.trees.overrule(*side, &paths),
-            Action::Rebase { from } => folder.state.trees.move_synced(from, path),
+            Action::Rebase { from } => folder.state.trees.rebase(from, path),
             Action::RemoveLocal => FileActions::new(folder, reporter).remove(&paths)?,
             Action::Evict => FileActions::new(folder, reporter).evict(&paths)?,
             Action::SetAside => FileActions::new(folder, reporter).set_aside(&paths)?,

@@ -359,6 +359,12 @@ impl Trees {
         self.forget(from);
     }
 
+    /// Moves a synced version without a file. An earlier file at its new path is another note's.
+    pub(crate) fn rebase(&mut self, origin: &Origin, to: &str) {
+        self.move_synced(origin, to);
+        self.update(to, |row| row.file_id = row.local.map_or(0, |_| row.file_id));
+    }
+
     /// Finds the synced files that have given their paths to other notes. `replaced` has the paths
     /// whose files may be other ones since the last scan, with the old ids.
     ///

@@ -105,8 +105,11 @@ impl<'a> Search<'a> {
     }
 
     fn add_changed(&mut self, trees: &Trees, steps: &'a Steps) {
+        // Another scroll may also have moved to the old path of a renamed file.
+        let sources = steps.iter().filter_map(|(action, _)| action.source());
+        let taken = sources.filter(|it| self.traces.replaced.contains(*it));
         // The contents of these files must be checked, even after a move.
-        let paths = paths_of(steps, &Action::Download).filter(|path| {
+        let paths = paths_of(steps, &Action::Download).chain(taken).filter(|path| {
             own_data::marker_named(names::file_name(path)).is_none()
                 && names::gitignore_folder(path).is_none()
         });

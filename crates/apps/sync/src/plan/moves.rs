@@ -5,6 +5,7 @@
 //! history of another file, and the edits that others have made there meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 
 use super::folders::scrolls_below;
 use super::{Action, FolderId, Input, Origin, Plan};
@@ -55,7 +56,9 @@ fn likeness<'a>(
             (size > 0).then(|| Likeness::Contents(digest, &path[start..]))
         }
         Trait::FolderAndName => {
-            let folder = folder_id(names::folders_of(path).next_back()?)?;
+            // Without an id, the path has had no file: a deletion has followed its scroll here.
+            let folder = names::folders_of(path).next_back().filter(|_| row.file_id != 0);
+            let folder = folder_id(folder?)?;
             Some(Likeness::FolderAndName(folder, names::file_name(path)))
         }
     }
@@ -150,6 +153,10 @@ pub fn follow_remote_deletions<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan
 /// a conflict, and so are two different renames.
 pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &mut Plan<'a>) {
     let Input { trees, traces, .. } = input;
+    if traces.origins.is_empty() {
+        return;
+    }
+    let given_up = plan.leaving();
     let is_planned = |(to, Origin { path: from, .. }): &(&String, &Origin)| {
         let source = trees.get(from);
         let may_move = || {
@@ -157,7 +164,8 @@ pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &m
                 && input.protection.check_bit(to, source.has_executable_file()).is_ok()
         };
         source.synced.is_some()
-            && matches!(plan.actions.get(to.as_str()), Some(Action::Download | Action::Forget))
+            && (plan.actions.get(to.as_str()) == Some(&Action::Download)
+                || given_up.contains(to.as_str()))
             && matches!(
                 plan.actions.get(from.as_str()),
                 Some(Action::Forget | Action::RemoveLocal | Action::Upload | Action::SetAside)
@@ -176,7 +184,16 @@ pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &m
     let moves = traces.origins.iter().filter(is_planned);
     let (ready, others): (Vec<_>, Vec<_>) =
         moves.partition(|(to, from)| is_clear(to, &from.path) && is_free(to));
-    let mut leaving = BTreeSet::new();
+    let clear = others.iter().filter(|(to, from)| is_clear(to, &from.path));
+    let sources: BTreeMap<_, _> = clear.map(|(to, from)| (*to, &from.path)).collect();
+    // The paths that a later plan finds free. Notes in a circle would wait for each other forever.
+    let mut leaving: BTreeSet<_> = sources.keys().copied().collect();
+    leaving.retain(|to| {
+        let mut earlier = successors(sources.get(to), |from| sources.get(*from));
+        given_up.contains(to.as_str())
+            && trees.get(to).local.is_none()
+            && earlier.all(|it| it != to)
+    });
     for (to, origin) in ready {
         let (is_deleted, from) = (trees.get(&origin.path).has_lost_file(), origin.clone());
         let action = if is_deleted { Action::Rebase { from } } else { Action::MoveLocal { from } };
@@ -195,7 +212,6 @@ pub fn follow_remote_moves<'a>(input: Input<'a>, renamed: &Renamed<'a>, plan: &m
         }
         let is_outdated = target.synced.is_some() && !target.has_local_change();
         if is_clear(to, from) && (leaving.contains(to) || (is_outdated && !input.is_pinned(to))) {
-            // The next plan finds the new path free.
             if is_outdated {
                 plan.actions.insert(to, Action::Evict);
             }

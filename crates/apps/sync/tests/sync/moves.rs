@@ -342,3 +342,45 @@ fn an_edit_finds_its_renamed_note_among_many_new_ones() {
     let scrolls = setup.0.tenant.borrow().files();
     assert!(scrolls["z.md"].ends_with(EDIT.as_bytes()) && !scrolls.contains_key("y.md"));
 }
+
+#[test]
+fn a_change_follows_its_note_to_the_old_path_of_a_renamed_file() {
+    // The new name of the vet's file also fits a renamed folder.
+    for renames_folder in [false, true] {
+        for (is_deleted, mill) in [(true, ""), (false, "p/b.md=mill+ ")] {
+            let setup = Setup::new(&[("a.md", "mill"), ("p/b.md", "vet")]);
+            if is_deleted {
+                setup.folder().delete("a.md");
+            } else {
+                setup.edit(0, "a.md");
+            }
+            if renames_folder {
+                setup.0.move_folder(0, "p", "q");
+            } else {
+                assert!(setup.folder().move_file("p/b.md", "q/b.md"));
+            }
+            setup.move_scrolls(&[("p/b.md", "z.md"), ("a.md", "p/b.md")]);
+            setup.assert_notes(&format!("{mill}q/b.md=vet z.md=vet"), 1);
+        }
+    }
+}
+
+#[test]
+fn a_deletion_follows_its_note_to_the_path_of_another_deleted_one() {
+    let setup = Setup::new(&[("a.md", "mill"), ("b.md", "vet")]);
+    setup.folder().delete("a.md");
+    setup.folder().delete("b.md");
+    setup.create(0, "c.md", "dairy");
+    setup.move_scrolls(&[("b.md", "c.md"), ("a.md", "b.md")]);
+    setup.assert_notes("copy=dairy c.md=vet", 1);
+}
+
+#[test]
+fn two_deleted_notes_that_have_swapped_their_names_do_not_block_the_sync() {
+    let setup = Setup::new(&[("a.md", "mill"), ("b.md", "vet")]);
+    setup.folder().delete("a.md");
+    setup.folder().delete("b.md");
+    setup.move_scrolls(&[("a.md", "t.md"), ("b.md", "a.md"), ("t.md", "b.md")]);
+    setup.sync(&[0]);
+    assert_eq!(setup.folder().files(), setup.0.tenant.borrow().files());
+}
