@@ -155,6 +155,9 @@ pub(crate) struct Intent {
     /// The source, if the action is a move.
     #[prost(string, optional, tag = "4")]
     pub moved_from: Option<String>,
+    /// The [id](Row::file_id) of the file that is uploaded or moved; 0 if unknown.
+    #[prost(fixed64, tag = "5")]
+    pub file_id: u64,
 }
 
 impl Intent {

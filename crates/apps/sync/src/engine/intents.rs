@@ -1,7 +1,10 @@
 //! Finds out which of its actions an interrupted run has carried out.
 //!
 //! A synced version is one from which both sides descend, also after a crash. So the intent of an
-//! action is stored before the action begins, and the version after its file is durable.
+//! action is stored before the action begins, and the version after its file is durable. Since
+//! then, another note may have taken the file's path.
+
+use std::collections::{BTreeMap, HashSet};
 
 use super::lookups;
 use super::synced_folder::SyncedFolder;
@@ -12,8 +15,8 @@ use crate::error::SyncError;
 use crate::local::Local;
 use crate::plan::Origin;
 use crate::remote::{Attributes, Remote};
-use crate::state::Intent;
-use crate::trees::{Digest, RemoteFile, Synced, Trees};
+use crate::state::{Intent, State};
+use crate::trees::{Digest, RemoteFile, Row, Synced, Trees};
 
 /// Maximum further scans for files that have changed while they were read.
 const RESCANS_MAX: usize = 5;
@@ -30,8 +33,13 @@ pub async fn resolve<R: Remote>(
         folder.wait_for_editors().await;
         folder.scan()?;
     }
+    if folder.state.head.intents.is_empty() {
+        return Ok(false);
+    }
+    let changed = folder.state.trees.iter().filter(|(_, row)| row.has_local_change());
+    let arrived: HashSet<_> = changed.filter_map(|(_, row)| Some(row.local?.digest)).collect();
     let mut uploads = Vec::new();
-    for Intent { path, synced, written, moved_from } in folder.state.head.intents.clone() {
+    for Intent { path, synced, written, moved_from, .. } in folder.state.head.intents.clone() {
         let row = folder.row(&path);
         if moved_from.as_ref() == Some(&path) {
             // A different file may be a new one, which does not descend from the removed one.
@@ -43,9 +51,9 @@ pub async fn resolve<R: Remote>(
         if let Some(from) = moved_from {
             let source = folder.row(&from);
             let is_done = match written {
-                Some(moved) => {
-                    row.local.is_some_and(|it| it.digest == moved || source.local.is_none())
-                }
+                Some(moved) => row.local.is_some_and(|it| {
+                    it.digest == moved || (source.local.is_none() && !arrived.contains(&moved))
+                }),
                 None => row.remote.is_some() && source.remote.is_none(),
             };
             if is_done {
@@ -63,6 +71,12 @@ pub async fn resolve<R: Remote>(
         };
         if is_done {
             folder.state.trees.update(&path, |row| row.synced = synced);
+        } else if row.local.is_some()
+            && row.has_local_change()
+            && written.is_some_and(|it| arrived.contains(&it))
+        {
+            // The written file may have moved on, so this one may be another note.
+            folder.state.trees.forget(&path);
         }
     }
     // The upload did not arrive if the scroll is still older than it.
@@ -88,13 +102,26 @@ pub async fn resolve<R: Remote>(
                 .await?;
         }
     }
-    let was_interrupted = !folder.state.head.intents.is_empty();
-    if was_interrupted {
-        folder.end_intents();
-        // The reads may have found revisions that the remote tree does not have yet.
-        tenant.pull(&mut folder.state).await?;
-    }
-    Ok(was_interrupted)
+    mark_displaced(&mut folder.state);
+    folder.end_intents();
+    // The reads may have found revisions that the remote tree does not have yet.
+    tenant.pull(&mut folder.state).await?;
+    Ok(true)
+}
+
+/// Finds the uploaded and moved files that have given their paths to other notes. The scan could
+/// not, because their synced versions were still unknown.
+fn mark_displaced(State { head, trees, .. }: &mut State) {
+    let is_replaced = |intent: &&Intent| {
+        let Row { local, synced, file_id, .. } = trees.get(&intent.path);
+        let is_download = intent.written.is_some() && intent.moved_from.is_none();
+        !is_download && local.and(synced).is_some() && (file_id == 0 || file_id != intent.file_id)
+    };
+    let files = head.intents.iter().filter(is_replaced).map(|it| (it.path.clone(), it.file_id));
+    // Such a file may have moved to the path of one that the scan has found to be displaced.
+    let known = trees.iter().filter_map(|(path, row)| Some((path.to_owned(), row.displaced_id()?)));
+    let replaced: BTreeMap<_, _> = known.chain(files).collect();
+    trees.mark_displaced(&replaced);
 }
 
 /// `current` describes the scroll, if it has the contents that were sent.

@@ -143,7 +143,7 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
             were_executable: attributes.executable.or(last.were_executable),
             ..Synced::default()
         };
-        (Intent { synced: Some(synced), ..Intent::new(path) }, attributes)
+        (Intent { synced: Some(synced), file_id: stat.id, ..Intent::new(path) }, attributes)
     }
 
     fn record_upload(&mut self, intent: Intent, result: Result<u64, Failure>) {
@@ -238,6 +238,7 @@ impl<'a, L: Local, R: Remote> ScrollActions<'a, L, R> {
     ) -> Result<bool, SyncError> {
         let intent = |&(from, to): &(&str, &str)| Intent {
             moved_from: Some(from.to_owned()),
+            file_id: self.folder.row(to).file_id,
             ..Intent::new(to)
         };
         self.folder.begin_intents(moves.iter().map(intent).collect())?;

@@ -384,3 +384,43 @@ fn two_deleted_notes_that_have_swapped_their_names_do_not_block_the_sync() {
     setup.sync(&[0]);
     assert_eq!(setup.folder().files(), setup.0.tenant.borrow().files());
 }
+
+#[test]
+fn an_edit_stays_out_of_a_note_that_has_taken_the_name_after_a_crash() {
+    let changes: [fn(&Setup); 4] = [
+        |it| it.edit(0, "a.md"),
+        |it| it.0.write(CLIENT, "a.md", (note("mill") + "- Flour\n").as_bytes()),
+        |it| assert!(it.folder().move_file("a.md", "b.md")),
+        |it| it.move_scrolls(&[("a.md", "b.md")]),
+    ];
+    for (change, has_inodes) in changes.iter().flat_map(|it| [(it, false), (it, true)]) {
+        for steps in 0.. {
+            let setup = Setup::new(&[("a.md", "mill")]);
+            setup.0.machines[0].has_inodes.set(has_inodes);
+            change(&setup);
+            setup.0.steps_left.set(Some(steps));
+            let result = setup.0.sync_with(0, Options::default());
+            if setup.0.steps_left.take().is_some() {
+                break;
+            }
+            let (path, text) = setup.folder().files().pop_first().unwrap();
+            let is_stored = setup.0.tenant.borrow().files().get(&path) == Some(&text);
+            // Without inodes, a sync recognizes only the texts that it has synced.
+            if !is_stored && !has_inodes {
+                continue;
+            }
+            assert!(setup.folder().move_file(&path, "old.md"));
+            setup.create(0, &path, "dairy");
+            setup.sync(&[1]);
+            let (theirs, text) = setup.0.machines[1].folder.files().pop_first().unwrap();
+            let edited = String::from_utf8(text).unwrap().replace("Prices\n", "Prices\n- Rye\n");
+            setup.0.write(1, &theirs, edited.as_bytes());
+            setup.sync(&[1, 0, 1, 0]);
+            let scrolls = setup.0.tenant.borrow().files();
+            let texts = scrolls.values().map(|it| String::from_utf8_lossy(it));
+            let edited: Vec<_> = texts.filter(|it| it.contains("Rye")).collect();
+            let is_in_place = matches!(&edited[..], [it] if it.starts_with("# mill"));
+            assert!(is_in_place, "{result:?}: {edited:?}\n{}", setup.0.log.borrow().join("\n"));
+        }
+    }
+}

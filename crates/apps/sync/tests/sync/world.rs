@@ -97,6 +97,8 @@ pub struct World<F: Syncable> {
     pub requests: Cell<usize>,
     /// The files that scans have examined.
     pub examined: Cell<usize>,
+    /// The number of steps after which a sync crashes.
+    pub steps_left: Cell<Option<usize>>,
     /// Whether only the first folder is edited.
     pub has_one_author: Cell<bool>,
     has_secrets: Cell<bool>,
@@ -129,6 +131,7 @@ impl<F: Syncable> World<F> {
             chances: Cell::default(),
             requests: Cell::new(0),
             examined: Cell::new(0),
+            steps_left: Cell::new(None),
             has_one_author: Cell::new(false),
             has_secrets: Cell::new(false),
             renamed_folders: RefCell::default(),
@@ -238,7 +241,9 @@ impl<F: Syncable> World<F> {
         if !self.machines[1 - who].is_running.get() && self.happens(chances.other_sync) {
             self.sync_despite_faults(1 - who);
         }
-        if self.happens(chances.crash) {
+        let steps_left = self.steps_left.take();
+        self.steps_left.set(steps_left.and_then(|it| it.checked_sub(1)));
+        if self.happens(chances.crash) || steps_left == Some(0) {
             self.note(format!("{who}: crash"));
             machine.has_crashed.set(true);
         }

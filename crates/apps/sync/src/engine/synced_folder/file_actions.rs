@@ -79,8 +79,8 @@ impl<'a, L: Local> FileActions<'a, L> {
         }
         let intents = steps.iter().map(|(action, to)| {
             let moved_from = action.source().map(str::to_owned);
-            let file = self.folder.row(moved_from.as_deref().unwrap_or_default()).local;
-            Intent { moved_from, written: file.map(|file| file.digest), ..Intent::new(to) }
+            let Row { local, file_id, .. } = self.folder.row(action.source().unwrap_or_default());
+            Intent { moved_from, written: local.map(|it| it.digest), file_id, ..Intent::new(to) }
         });
         self.folder.begin_intents(intents.collect())?;
         for (action, to) in steps {

@@ -115,6 +115,12 @@ impl<F: Syncable> History<F> {
         }
         let files = self.files(who);
         self.oracle.note_change(&before, who, &files);
+        // A deleted download looks like one that the crash has prevented, so the sync repeats it.
+        for text in &self.computers[who].unrecorded {
+            if before[who].values().any(|it| it == text) && files.values().all(|it| it != text) {
+                self.oracle.note_revival(text);
+            }
+        }
         for step in steps.iter().filter(|step| !matches!(step, Step::MoveFolder { .. })) {
             step.paths().for_each(|path| self.oracle.note_new_name(path, &files));
         }

@@ -122,6 +122,8 @@ pub struct Computer {
     tree: Tree,
     /// The files after the last complete sync, and after each failed one since then.
     sightings: Vec<Tree>,
+    /// The texts that those failed syncs have written. The state may not know that they exist.
+    pub unrecorded: Vec<Vec<u8>>,
     last_inode: u64,
     /// Whether the other computer has sent a rename of `Work/` file by file since the last sync.
     pub has_hidden_rename: bool,
@@ -152,8 +154,9 @@ impl Computer {
     }
 
     fn views<'a>(&'a self, now: &'a Tree) -> impl Iterator<Item = View<'a>> {
-        let (has_inodes, knows_work, is_sure) = (self.has_inodes, self.knows_work, self.is_sure());
-        self.sightings.iter().map(move |seen| View { seen, now, has_inodes, knows_work, is_sure })
+        let Self { has_inodes, knows_work, ref unrecorded, .. } = *self;
+        let view = move |seen| View { seen, now, has_inodes, knows_work, unrecorded };
+        self.sightings.iter().map(view)
     }
 
     /// Whether the last sync was complete.
@@ -166,8 +169,11 @@ impl Computer {
         let shows_work = is_first || self.views(&self.tree).all(|view| view.shows_work());
         self.knows_work &=
             shows_work && (!self.has_hidden_rename || self.shows_whole_rename(&files));
+        let is_written = |text: &&Vec<u8>| self.tree.values().all(|it| it.text != **text);
+        self.unrecorded.extend(files.values().filter(is_written).cloned());
         self.set_files(files);
         if is_complete {
+            self.unrecorded.clear();
             (self.has_hidden_rename, self.has_renamed_folder) = (false, false);
             self.sightings.clear();
         }
@@ -265,7 +271,7 @@ struct View<'a> {
     now: &'a Tree,
     has_inodes: bool,
     knows_work: bool,
-    is_sure: bool,
+    unrecorded: &'a [Vec<u8>],
 }
 
 impl View<'_> {
@@ -391,14 +397,14 @@ impl View<'_> {
     }
 
     /// A note may lose its path to another one only if it is evident where it has gone. After a
-    /// crash, the state may lack the files that the sync has just written.
+    /// crash, the state may lack the inodes of the files that the sync has just written.
     fn shows_replaced_notes(&self, has_renamed_folder: bool) -> bool {
         self.seen.iter().all(|(path, old)| {
             let is_replaced = |new: &File| note_of(&new.text) != note_of(&old.text);
             let is_old = |(path, it): (&String, &File)| {
                 let has_arrived = self.seen.get(path).is_none_or(|other| other.text != it.text);
-                !path.starts_with(TRASH)
-                    && ((it.text == old.text && has_arrived) || self.is_same_inode(it, old))
+                let has_inode = self.is_same_inode(it, old) && !self.unrecorded.contains(&old.text);
+                !path.starts_with(TRASH) && ((it.text == old.text && has_arrived) || has_inode)
             };
             // In a renamed folder, its name is enough to take its place.
             let is_heir = |(at, it): (&String, &File)| {
@@ -406,9 +412,7 @@ impl View<'_> {
                 (at == path || (is_new && name_of(at) == name_of(path))) && is_replaced(it)
             };
             let is_kept = self.now.get(path).is_some_and(|it| !is_replaced(it));
-            is_kept
-                || !self.now.iter().any(is_heir)
-                || (self.is_sure && self.now.iter().any(is_old))
+            is_kept || !self.now.iter().any(is_heir) || self.now.iter().any(is_old)
         })
     }
 }
