@@ -3,6 +3,7 @@
 import {folderOf, titleOf} from './address.js';
 import {h, replace} from './dom.js';
 import {typeOf} from './media.js';
+import {byAddress} from './names.js';
 
 const ROWS_MAX = 8;
 /** Pause in typing after which the server is asked for aliases, in milliseconds. */
@@ -61,7 +62,7 @@ export class Completion {
 		// Among equally good matches, notes come before attachments.
 		const rank = (/** @type {{ rank: number, address: string }} */ one) =>
 			one.rank + (typeOf(one.address) ? 900 : 0);
-		const best = this.#names.find(typed).sort((a, b) => rank(a) - rank(b));
+		const best = this.#names.find(typed).sort((a, b) => rank(a) - rank(b) || byAddress(a, b));
 		const named = best.filter(({address}) => address !== this.#note.address).slice(0, ROWS_MAX);
 		this.#chosen = 0;
 		this.#show(named);

@@ -378,6 +378,12 @@ export class Names {
 	}
 }
 
+/**
+ * Breaks ties, because the order of `find` depends on past changes.
+ * @type {(a: { address: string }, b: { address: string }) => number}
+ */
+export const byAddress = (a, b) => Number(a.address > b.address) - Number(a.address < b.address);
+
 /** Other files that links lead to. Any further dot belongs to a title, as in Node.js. */
 const DOCUMENT = /\.(pdf|csv|zip|docx|xlsx|pptx|phext)$/i;
 

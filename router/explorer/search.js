@@ -3,7 +3,7 @@
 import {coordinate, folderOf, show, titleOf} from './address.js';
 import {Refusal} from './client.js';
 import {button, failed, h, icon, plural, replace, update} from './dom.js';
-import {asNote, faultOf} from './names.js';
+import {asNote, byAddress, faultOf} from './names.js';
 import {tagPattern} from './properties.js';
 import {colored} from './start.js';
 
@@ -147,7 +147,7 @@ export class SearchView {
 		const found = at
 			? phexts.map(p => ({p, address: show(at), rank: 0}))
 			: all.flatMap(names => names.find(q));
-		const best = found.sort((a, b) => a.rank - b.rank).slice(0, NAMES_MAX);
+		const best = found.sort((a, b) => a.rank - b.rank || byAddress(a, b)).slice(0, NAMES_MAX);
 		const rows = best.map(({p, address}) => {
 			const place = h('bdi', {class: 'place'}, `${p} / ${at ? '' : folderOf(address)}`);
 			return h(
