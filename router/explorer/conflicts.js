@@ -5,7 +5,7 @@ import {encode, originalOf, selector} from './address.js';
 import {Refusal, sizeOf} from './client.js';
 import {ask} from './dialogs.js';
 import {compared} from './diff.js';
-import {button, h, note, replace, time} from './dom.js';
+import {button, h, note, time, update} from './dom.js';
 
 const PAGE = 200;
 /** Bytes up to which texts are compared. */
@@ -60,37 +60,87 @@ export function compare(app, p, copy) {
 	});
 }
 
-/** @param {App} app @param {string} p @param {string} folder */
+/**
+ * The conflict copies of a folder, and whether there are more.
+ * @param {Client} client
+ * @param {string} p
+ * @param {string} folder
+ * @param {number} wanted the listing ends with the page that reaches this number
+ */
+async function listed(client, p, folder, wanted) {
+	const path = `list/${encode(`${selector(folder)}**/* (conflict *`)}`;
+	/** @type {{ coordinate: string, modified: string }[]} */
+	const copies = [];
+	let after = '';
+	do {
+		const page = await client.json(path, {params: {p, limit: PAGE, after}});
+		for (const entry of page.results) if (originalOf(entry.coordinate)) copies.push(entry);
+		after = page.next;
+	} while (after && copies.length < wanted);
+	return {copies, hasMore: Boolean(after)};
+}
+
+/**
+ * The list and its open comparisons follow the state.
+ * @param {App} app
+ * @param {string} p
+ * @param {string} folder
+ */
 export function list(app, p, folder) {
-	const rows = h('div', {class: 'conflicts'});
-	/** @param {{ coordinate: string, modified: string }} copy */
-	const row = ({coordinate, modified}) => {
-		const shown = h('div');
-		const status = h('p', {role: 'status'});
-		const show = async (/** @type {Job} */ job) =>
-			replace(shown, await comparison(app, job, p, coordinate));
-		const toggle = () => perform('Compare', show, {into: status});
-		const summary = h('summary', {}, h('bdi', {}, coordinate), ' ', time(modified));
-		return h('details', {toggle, open: !rows.firstChild}, summary, status, shown);
+	const element = h('div', {class: 'conflicts'});
+	let [wanted, turn] = [PAGE, 0];
+	/** By address. They outlive a load, and so stay open. @type {Map<string, ReturnType<typeof row>>} */
+	let rows = new Map();
+	/** @param {string} copy @param {boolean} open */
+	const row = (copy, open) => {
+		const [summary, shown, status] = [h('summary'), h('div'), h('p', {role: 'status'})];
+		let latest = 0;
+		const show = async (/** @type {Job} */ job) => {
+			latest += 1;
+			const [own, now] = [latest, await comparison(app, job, p, copy)];
+			if (own === latest) update(shown, now);
+		};
+		/** @type {() => unknown} */
+		const refresh = () => details.open && perform('Compare', show, {into: status});
+		const details = h('details', {toggle: refresh, open}, summary, status, shown);
+		return {details, summary, refresh};
 	};
-	/** @type {(after: string, job: Job) => Promise<void>} */
-	const load = async (after, job) => {
-		const pattern = `${selector(folder)}**/* (conflict *`;
-		const page = await app.client.within(job).json(`list/${encode(pattern)}`, {
-			params: {p, limit: PAGE, after}
-		});
-		rows.querySelector(':scope > button')?.remove();
-		for (const entry of page.results) if (originalOf(entry.coordinate)) rows.append(row(entry));
-		if (page.next && !rows.firstChild) return load(page.next, job);
-		const more = button('More', () => perform('More', own => load(page.next, own)));
-		if (page.next) rows.append(more);
+	const none = note('There are no conflict copies here.');
+	const more = button('More', () => {
+		wanted = rows.size + PAGE;
+		perform('More', job => load(app.client.within(job)));
+	});
+	/** @param {Client} client */
+	const load = async client => {
+		turn += 1;
+		const [own, {copies, hasMore}] = [turn, await listed(client, p, folder, wanted)];
+		if (own !== turn) return null;
+		const before = rows;
+		rows = new Map();
+		for (const {coordinate, modified} of copies) {
+			const one = before.get(coordinate) ?? row(coordinate, !before.size && !rows.size);
+			update(one.summary, h('bdi', {}, coordinate), ' ', time(modified));
+			rows.set(coordinate, one);
+		}
+		/** @type {Element[]} */
+		const children = [...rows.values()].map(({details}) => details);
+		if (hasMore || !rows.size) children.push(hasMore ? more : none);
+		// An element that is inserted again would lose the focus.
+		for (const child of [...element.children]) if (!children.includes(child)) child.remove();
+		for (const [i, child] of children.entries())
+			if (element.children[i] !== child) element.insertBefore(child, element.children[i] ?? null);
+		await Promise.all([...before].map(([copy, {refresh}]) => rows.has(copy) && refresh()));
+		return null;
 	};
-	ask({
+	const dialog = ask({
 		title: `Conflict copies in ${folder || p}`,
 		text: 'A sync keeps both versions of a note that it cannot merge. Edit the note, then delete the copy.',
-		preview: async (_values, _isCurrent, job) => {
-			await load('', job);
-			return rows.firstChild ? rows : note('There are no conflict copies here.');
-		}
+		fields: [element],
+		preview: (_values, _isCurrent, job) => load(app.client.within(job))
 	});
+	const isCompared = (/** @type {string} */ address) =>
+		Boolean(originalOf(address)) || [...rows.keys()].some(copy => originalOf(copy) === address);
+	const concerns = (/** @type {Change} */ change) =>
+		change.p === p && isCompared(change.coordinate);
+	dialog.addEventListener('close', app.state.follow({concerns, refresh: () => load(app.client)}));
 }

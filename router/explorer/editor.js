@@ -233,7 +233,7 @@ export class Editor {
 		const isText = theirs.revision > 0 && !theirs.type && !theirs.isCut && !lost;
 		// An earlier attempt of this very save may have got through.
 		if (isText && theirs.text === text) return {revision: theirs.revision, text};
-		if (isText && theirs.text === draft.base)
+		if (isText && theirs.text === draft.base && !this.#isDeleted)
 			revision = await writeScroll(client, draft, theirs, text);
 		if (revision) return {revision, text};
 		const diff = await load('diff.js');
@@ -291,7 +291,11 @@ export class Editor {
 	 * @param {string} movedTo
 	 */
 	#showConflict({compared, marked}, {revision, text: theirs, ttl}, mine, movedTo) {
-		this.#say('Not saved: this scroll changed while you were editing.', 'bad');
+		const why =
+			this.#isDeleted && revision
+				? 'your note was deleted, and another one has its name'
+				: 'this scroll changed while you were editing';
+		this.#say(`Not saved: ${why}.`, 'bad');
 		if (!this.element.isConnected)
 			this.#app.say(
 				`${this.draft.address} is not saved, because it has changed. Open it to decide.`

@@ -112,6 +112,14 @@ export function createKey(client, tenant = '', created) {
 		label: `May ${right}`,
 		...(tenant ? {options: choices} : {type: 'checkbox'})
 	}));
+	const revoked = h('span', {role: 'status'});
+	const makeRoom = () =>
+		manageKeys(client, id => {
+			replace(revoked, `Revoked ${id}.`);
+			// This ends the form's error.
+			room.dispatchEvent(new Event('input', {bubbles: true}));
+		});
+	const room = h('div', {class: 'bar', hidden: true}, button('Revoke a key…', makeRoom), revoked);
 	const fields = [
 		{name: 'label', label: 'Label', hint, required: !tenant},
 		{name: 'role', label: 'Role', options: tenant ? ROLES : childRoles},
@@ -122,7 +130,8 @@ export function createKey(client, tenant = '', created) {
 			hint: `Leave it empty for a key that ${tenant ? 'does not expire' : 'lasts as long as yours'}.`
 		},
 		...rights,
-		...scope.elements
+		...scope.elements,
+		room
 	];
 	/** @type {Question['run']} */
 	const run = async ({label, role = '', days, manages_keys, erases_history}, job) => {
@@ -135,7 +144,11 @@ export function createKey(client, tenant = '', created) {
 			erases_history: erases_history ? erases_history === 'on' : undefined
 		};
 		const path = tenant ? `admin/tenants/${encodeURIComponent(tenant)}/keys` : 'keys';
-		const key = await requestKey(client.within(job), path, json);
+		replace(revoked);
+		const key = await requestKey(client.within(job), path, json).catch(error => {
+			if (error instanceof Refusal && /revoke one first/.test(error.detail)) room.hidden = false;
+			throw error;
+		});
 		created?.();
 		/** The server may have reduced it to the parent's. @type {ScopeRule[]} */
 		const rules = key.scope ?? [];
@@ -182,14 +195,15 @@ export function keyTable(keys, revoke) {
 /**
  * Shows the descendants of the key in use.
  * @param {Client} client
+ * @param {(id: string) => void} [revoked] makes the dialog serve a form, which needs one key revoked
  */
-export function manageKeys(client) {
+export function manageKeys(client, revoked) {
 	/** @type {(id: string, question: Question) => Node} */
 	const revoke = (id, question) => {
 		/** @type {Question['run']} */
 		const run = async (_, job) => {
 			await client.within(job).act('DELETE', `keys/${encodeURIComponent(id)}`);
-			return () => job.isCancelled || manageKeys(client);
+			return () => (revoked ? revoked(id) : job.isCancelled || manageKeys(client));
 		};
 		const click = (/** @type {MouseEvent} */ event) => {
 			/** @type {Element} */ (event.target).closest('dialog')?.close();
@@ -200,7 +214,7 @@ export function manageKeys(client) {
 	ask({
 		title: 'Keys',
 		text: 'Give each agent and device its own key. These keys end when yours does.',
-		action: 'New key',
+		action: revoked ? undefined : 'New key',
 		preview: async (_, __, job) => keyTable((await client.within(job).json('keys')).keys, revoke),
 		run: async () => () => createKey(client)
 	});

@@ -68,7 +68,10 @@ const WORDS = {
 	'outcome-unknown': 'The cluster did not answer in time.',
 	overloaded: 'The server is too busy.',
 	'upgrade-pending': 'The cluster is being upgraded.',
-	'rate-limited': ({wait}) => `There were too many requests. The next one is possible ${wait}.`,
+	'rate-limited': ({detail, wait}) =>
+		/too many keys/.test(detail)
+			? `This tenant has created or revoked too many keys. The next one is possible ${wait}.`
+			: `There were too many requests. The next one is possible ${wait}.`,
 	'calls-exhausted': ({wait}) => `This tenant has used up today’s calls. It gets more ${wait}.`,
 	'too-many-refusals': 'Another program of this tenant sends too many requests that fail.',
 	'quota-exceeded': 'This tenant’s storage is full. Delete something, or ask for a larger quota.',
@@ -91,16 +94,16 @@ const WORDS = {
 			: 'This is outside of what your key can reach.',
 	'out-of-scope scope': 'The new key cannot reach more than yours. Choose a folder within yours.',
 	'cannot-erase': 'Your key may not erase history.',
-	'cannot-erase erases_history': 'Your key may not erase history, so the new key may not either.',
+	'cannot-erase erases_history': 'Your key may not erase history. Untick “May erase history”.',
 	'cannot-manage-keys': ({detail}) =>
 		/operator/.test(detail)
 			? 'Only the operator can create keys here.'
-			: 'Your key may not manage keys. Sign in with the tenant’s first key.',
+			: 'Your key may not manage keys, unlike the tenant’s first key.',
 	'cannot-manage-keys manages_keys': 'Keys cannot be nested deeper. Untick “May create keys”.',
 	'too-many-keys': ({detail}) =>
 		/revoked ones/.test(detail)
 			? 'This tenant has too many keys, including revoked ones. Ask the operator.'
-			: 'This tenant has too many keys. Revoke one first.',
+			: 'This tenant has too many keys. Revoke one first, or ask the operator for a higher limit.',
 	scope: ({detail}) => {
 		const [, index, part] = /^scope\[(\d+)\]\.(\w+)/.exec(detail) ?? [];
 		if (/metrics/.test(detail) && !index)
@@ -172,6 +175,7 @@ const WORDS = {
 	'parameter quota_mb': 'Enter a smaller quota.',
 	'parameter shard': 'Enter the number of a shard.',
 	'parameter at': NO_TIME,
+	'parameter by': 'No key has this id. An id begins with “k-”.',
 	'parameter expires_at': 'The key must expire in the future.',
 	'parameter erases_history': 'A key that can only read cannot erase history.',
 	'parameter tenant_id': ({detail}) =>

@@ -3,7 +3,7 @@
 
 import {encode, selector} from './address.js';
 import {Refusal} from './client.js';
-import {ask, Futile} from './dialogs.js';
+import {ask, Futile, field} from './dialogs.js';
 import {count, h, plural} from './dom.js';
 import {Files} from './files.js';
 import {movedAway} from './moves.js';
@@ -30,6 +30,8 @@ const WHEN = new Intl.DateTimeFormat(undefined, {dateStyle: 'medium', timeStyle:
 const EARLIER_MAX = 1000;
 /** Attempts to get ahead of a history whose start keeps moving. */
 const ATTEMPTS = 3;
+/** The choice of a key that the server does not list. */
+const OTHER_KEY = 'other';
 const WORDS = {
 	created: 'comes back',
 	replaced: 'gets its old text',
@@ -249,23 +251,35 @@ export function undoMove(app, {p, undoAt, first = 0, ends}, {fields, done}) {
 		if (!has(error, 'changed-later', 'version-dropped')) throw error;
 		const known = ends ?? (await endsOf(app.client.within(job), first, undoAt));
 		if (!known) throw error;
-		const params = {p, from: selector(known.to), to: selector(known.from), update_links: true};
-		return {...(await planOf(files, job, 'move', params)), ends: known};
+		const params = {p, from: selector(known.to), to: selector(known.from)};
+		const plan = await planOf(files, job, 'move', {...params, update_links: true}).catch(cause => {
+			if (!has(cause, 'links-not-updated')) throw cause;
+			return planOf(files, job, 'move', params);
+		});
+		return {...plan, ends: known};
 	};
 	const question = {
 		title: 'Undo this move',
-		text: 'The links that the move has updated return, too.',
 		fields,
 		action: 'Undo',
-		errors: {'target-exists': 'Another note has the old name by now, so this cannot move back.'}
+		errors: {
+			'target-exists': 'Another note has the old name by now, so this cannot move back.',
+			'links-not-updated': 'Nothing was undone, because the links could not be updated.'
+		}
 	};
 	askToUndo(files, question, {
 		plan: (_, job) => exactly(job).catch(error => backwards(job, error)),
-		show: ({path, ends: known, report: {changes, total}}) => {
+		show: ({path, params, ends: known, report: {changes, total}}) => {
 			if (!total) return new Futile('There is nothing to undo.');
-			if (path !== 'move') return section('To undo', changes, total, WORDS);
-			const text = `The history cannot undo just this move any more. So ${known?.to} moves back as it is now, and the links to it are updated.`;
-			return h('div', {}, h('p', {}, text), section('To move', changes, total, WORDS));
+			if (path !== 'move') {
+				const links = h('p', {}, 'The links that the move has updated return, too.');
+				return h('div', {}, links, section('To undo', changes, total, WORDS));
+			}
+			const text = `The history cannot undo just this move any more. So ${known?.to} moves back as it is now.`;
+			const links = params?.update_links
+				? h('p', {}, 'The links to it are updated.')
+				: warning('The links to it cannot be updated, so they will break.');
+			return h('div', {}, h('p', {}, text), links, section('To move', changes, total, WORDS));
 		},
 		finish: ({scrolls}, {ends: known}) => {
 			app.say(scrolls ? done : 'There was nothing to undo.');
@@ -317,6 +331,27 @@ async function period(client, by, since) {
 }
 
 /**
+ * The list of keys, and a field for the id of one that the tenant has forgotten.
+ * @param {Record<string, string>} names by id
+ * @param {string} value
+ */
+function keyFields(names, value) {
+	const options = {'': 'Choose a key', ...names, [OTHER_KEY]: 'Another key, by its id'};
+	const list = field({name: 'by', label: 'Key', value, options, required: true});
+	const hint = 'The history of a note shows it.';
+	const typed = field({name: 'id', label: 'Id of the key', hint, required: true});
+	const input = /** @type {HTMLInputElement} */ (typed.querySelector('input'));
+	input.pattern = '.*\\S.*';
+	const toggle = () => {
+		typed.hidden = list.querySelector('select')?.value !== OTHER_KEY;
+		input.disabled = typed.hidden;
+	};
+	list.addEventListener('input', toggle);
+	toggle();
+	return [list, typed];
+}
+
+/**
  * @param {App} app
  * @param {Record<string, string>} options the names of keys, by their ids
  * @param {string} value the key to begin with, if any
@@ -329,7 +364,7 @@ export function undoKey(app, options, value) {
 		title: 'Undo a key’s changes',
 		text: 'This undoes the work of everybody who uses the key, or a key created with it, in all phexts. What other keys have written stays. The history keeps the undone versions.',
 		fields: [
-			{name: 'by', label: 'Key', value, options: {'': 'Choose a key', ...options}, required: true},
+			...keyFields(options, value),
 			{name: 'since', label: 'Since', suggestions: AGES, hint}
 		],
 		action: 'Undo all of them',
@@ -340,7 +375,8 @@ export function undoKey(app, options, value) {
 	 *   { by: string, since: string, isOwn: boolean, lost: Listed[] }} KeyPlan
 	 * @type {(values: Values, job: Job, shown?: KeyPlan) => Promise<KeyPlan | null>}
 	 */
-	const plan = async ({by, since = ''}, job, shown) => {
+	const plan = async ({by: chosen, id, since = ''}, job, shown) => {
+		const by = chosen === OTHER_KEY ? id : chosen;
 		// The form cannot be submitted without a key.
 		if (!by) return null;
 		const client = app.client.within(job);
@@ -365,7 +401,7 @@ export function undoKey(app, options, value) {
 				isOwn && warning('You are signed in with this key.'),
 				...told,
 				deleted > 0 && warning(`This deletes ${plural(deleted, 'note')}.`),
-				section(`Changes by ${options[by]} to undo`, changes, total, KEY_WORDS),
+				section(`Changes by ${options[by] ?? by} to undo`, changes, total, KEY_WORDS),
 				left
 			);
 		},

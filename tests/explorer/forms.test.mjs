@@ -136,6 +136,63 @@ test('Esc spares a new key until it is copied, and Revoke covers nothing', { ski
   }
 });
 
+test('a key is revoked from the form that has met the limit', { skip }, async () => {
+  const ann = await Owner.with({ 'a.md': '.' });
+  const limit = (/** @type {object} */ limits) =>
+    ranch.api(`admin/tenants/${ann.id}`, { method: 'PATCH', body: JSON.stringify(limits) });
+  await limit({ child_keys_max: 1, child_keys_per_hour: 2 });
+  const old = JSON.parse(await ann.api('keys', 'POST', '{"label":"old","role":"ro"}'));
+  const page = await open('', ann.key);
+  /** @param {string} label */
+  const create = async (label) => {
+    await click(page, 'Settings');
+    await click(page, 'Keys');
+    await click(page, 'New key');
+    await page.getByLabel('Label').fill(label);
+    await click(page, 'Create key');
+  };
+  await create('new');
+  assert.match(await error(page), /too many keys\. Revoke one first/);
+  await click(page, 'Revoke a key…');
+  await click(page, `Revoke ${old.key_id}`);
+  await page.getByLabel(/to confirm/).fill(old.key_id);
+  await click(page, 'Revoke');
+  await page.getByText(`Revoked ${old.key_id}.`).waitFor();
+  assert.equal(await page.locator('dialog [role=alert]').textContent(), '');
+  await click(page, 'Create key');
+  await page.getByRole('dialog', { name: 'The new key' }).getByText('“new”').waitFor();
+  await click(page, 'Close');
+
+  await limit({ child_keys_max: 2 });
+  await create('third');
+  assert.match(await error(page), /created or revoked too many keys\. The next one is possible in/);
+});
+
+test('the dialog that cancels a move has one button that says Cancel', { skip }, async () => {
+  const ann = await Owner.with({ 'a.md': '.' });
+  const json = JSON.parse(await ranch.api('admin/overview'));
+  // A real move would end too soon.
+  const move = { from: 1, to: 2, phase: 'copying', copied_bytes: 1, total_bytes: 2 };
+  json.cluster.tenant_moves = [{ tenant: ann.id, ...move }];
+  const page = await openConsole(ann);
+  await page.route('**/admin/overview', (route) => route.fulfill({ json }));
+  /** @type {string[]} */
+  const sent = [];
+  await page.route(`**/tenants/${ann.id}/move`, (route) => {
+    sent.push(route.request().method());
+    return route.fulfill({ json: { shard: 1 } });
+  });
+  await click(page, 'Cancel the move');
+  const buttons = await page.locator('dialog button').allInnerTexts();
+  assert.deepEqual(buttons, ['Cancel the move', 'Keep moving']);
+  await click(page, 'Keep moving');
+  await page.locator('dialog').waitFor({ state: 'detached' });
+  await click(page, 'Cancel the move');
+  await click(page, 'Cancel the move');
+  await told(page, `Cancel the move of ${ann.id}: done.`);
+  assert.deepEqual(sent, ['DELETE']);
+});
+
 test('the start page takes uploads and dropped files', { skip }, async () => {
   const ann = await Owner.with({ 'a.md': '.' });
   const page = await open('', ann.key);

@@ -69,6 +69,74 @@ test('an unsaved text follows a rename, and hides no new note', { skip }, async 
   assert.deepEqual(await ann.texts(), { 'a.md': 'A new note', 'b.md': 'Mine, still' });
 });
 
+const LIST = 'Hay\n\nOats\n\nRye\n';
+
+for (const [kind, theirs] of Object.entries({ similar: `${LIST}\nBarley\n`, equal: LIST })) {
+  test(`an unsaved text stays out of a new note of its name: ${kind}`, { skip }, async () => {
+    const ann = await Owner.with({ 'a.md': LIST });
+    const page = await open('#p/a.md', ann.key);
+    await click(page, 'Edit');
+    await page.locator('textarea').fill(`Mine\n\n${LIST}`);
+    await ann.api('delete/a.md?p=p', 'DELETE');
+    await ann.write({ 'a.md': theirs });
+    await click(page, 'Save');
+    await page.getByText('your note was deleted, and another one has its name').waitFor();
+    assert.deepEqual(await ann.texts(), { 'a.md': theirs });
+    await click(page, 'Save mine over theirs');
+    await told(page, 'Saved a.md');
+    assert.deepEqual(await ann.texts(), { 'a.md': `Mine\n\n${LIST}` });
+  });
+}
+
+for (const feed of ['live', 'stuck']) {
+  test(`an unsaved text is saved after several moves, if the feed is ${feed}`, {
+    skip,
+  }, async () => {
+    const ann = await Owner.with({ 'a.md': LIST, 'x.md': 'Other' });
+    const page = await open('#p/a.md', ann.key);
+    if (feed === 'stuck') {
+      await page.route(/v2\/watch/, async (route) => {
+        if (route.request().headers().accept !== 'text/event-stream') await route.fallback();
+      });
+      await page.reload();
+    }
+    await click(page, 'Edit');
+    await page.locator('textarea').fill(`Mine\n\n${LIST}`);
+    // Each name that the note leaves is taken, and the second one moves on.
+    for (const [from, to] of ['ab', 'xa', 'bc', 'ab', 'cd']) {
+      await ann.api(`move?p=p&from=${from}.md&to=${to}.md`, 'POST');
+      if (feed === 'live' && /bc|cd/.test(`${from}${to}`))
+        await page.getByLabel(`Text of ${to}.md`).waitFor();
+    }
+    await ann.write({ 'c.md': 'New', 'd.md': `${LIST}\nBarley\n` });
+    await click(page, 'Save');
+    await told(page, 'Saved d.md');
+    const merged = `Mine\n\n${LIST}\nBarley\n`;
+    assert.deepEqual(await ann.texts(), { 'b.md': 'Other', 'c.md': 'New', 'd.md': merged });
+  });
+}
+
+test('the conflict copies follow changes, and stay open', { skip }, async () => {
+  const copy = (/** @type {string} */ name) => `${name} (conflict 2026-01-31 1a2b3c).md`;
+  const ann = await Owner.with({ 'a.md': 'Rye', 'b.md': 'Buy hay', [copy('b')]: 'Buy oats' });
+  const page = await open('#p/a.md', ann.key);
+  /** @type {(selector: string, expected: string[]) => Promise<void>} */
+  const has = (selector, expected) =>
+    until(async () => `${await page.locator(selector).allInnerTexts()}` === `${expected}`);
+  await click(page, 'Actions for this phext');
+  await click(page, 'Conflict copies');
+  await has('dialog mark', ['hay', 'oats']);
+  await page.locator('dialog summary').focus();
+  await ann.write({ [copy('a')]: 'Barley' });
+  await has('dialog summary bdi', [copy('a'), copy('b')]);
+  await ann.write({ 'b.md': 'Buy straw' });
+  await has('dialog mark', ['straw', 'oats']);
+  assert.equal(await page.locator('summary:focus bdi').innerText(), copy('b'));
+  for (const name of 'ab') await ann.api(`delete/${encodeURI(copy(name))}?p=p`, 'DELETE');
+  await page.getByText('There are no conflict copies here.').waitFor();
+  await has('dialog summary', []);
+});
+
 test('backlinks follow a rename, a deletion, a restore and a new note', { skip }, async () => {
   const ann = await Owner.with({ 'Hay.md': 'Cut [[Feed]]', 'Barn.md': '[[Hay]]' });
   const page = await open('#p/Hay.md', ann.key);
@@ -88,6 +156,16 @@ test('backlinks follow a rename, a deletion, a restore and a new note', { skip }
   await page.locator('.markdown a[title="Mill.md"]').waitFor();
   await ann.write({ 'Mill.md': 'No alias' });
   await page.locator('.markdown a.missing').waitFor();
+});
+
+test('names that match equally well do not show in which order they came', { skip }, async () => {
+  const ann = await Owner.with({ 'mill/Rye.md': '.' });
+  const page = await open('#?q=Rye&p=p', ann.key);
+  const places = page.locator('.names .place');
+  await places.waitFor();
+  await ann.write({ 'barn/Rye.md': '.' });
+  await places.nth(1).waitFor();
+  assert.deepEqual(await places.allInnerTexts(), ['p / barn/', 'p / mill/']);
 });
 
 test('a restored note leaves the deleted notes', { skip }, async () => {

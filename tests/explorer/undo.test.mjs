@@ -76,6 +76,27 @@ test('an erased version does not prevent the undo of the others', { skip }, asyn
   await page.locator('.text').getByText('Wrong').waitFor();
 });
 
+test('the changes of a key that is not listed are undone by its id', { skip }, async () => {
+  const ann = await Owner.with({ 'a.md': 'Old', 'b.md': 'Old' });
+  const agent = await ann.newKey();
+  await ann.write({ 'a.md': 'Wrong' }, agent.api_key);
+  await ann.write(Object.fromEntries(Array.from({ length: 210 }, (_, i) => [`later/${i}`, '.'])));
+  const page = await open('', ann.key);
+  // A tenant forgets a key only after a thousand others.
+  await page.route(/v2\/authors/, (route) => route.fulfill({ json: { results: [] } }));
+  await page.reload();
+  await page.locator('.changes').getByText('later/209').waitFor();
+  await chooseKey(page, { key_id: 'other' });
+  assert.doesNotMatch(await page.locator('dialog select').innerText(), RegExp(agent.key_id));
+  await page.getByLabel('Id of the key').fill('nobody');
+  await says(page, 'No key has this id.');
+  await page.getByLabel('Id of the key').fill(` ${agent.key_id} `);
+  await says(page, `Changes by ${agent.key_id} to undo: 1 note`);
+  await click(page, 'Undo all of them');
+  await told(page, 'Undid the changes in 1 note');
+  assert.deepEqual(await both(ann), ['Old', 'Old']);
+});
+
 test('a preview is renewed when the history expires, and names the loss', { skip }, async () => {
   const { ann, agent, page } = await crowded();
   await chooseKey(page, agent);
@@ -163,6 +184,18 @@ for (const place of ['recent changes', 'message']) {
     assert.deepEqual(await ann.texts(), { 'Hay.md': 'Cut twice', 'Home.md': 'See [[Hay]]' });
   });
 }
+
+test('a note moves back although a new link cannot hold its old name', { skip }, async () => {
+  const ann = await Owner.with({ 'C# [old].md': 'Tips' });
+  await ann.api(`move?p=p&from=${encodeURIComponent('C# [old].md')}&to=Sharp.md`, 'POST');
+  await ann.write({ 'Sharp.md': 'More tips', 'Home.md': '[[Sharp]]' });
+  const page = await open('', ann.key);
+  await click(page, 'Undo this change to C# [old].md');
+  await says(page, 'The links to it cannot be updated');
+  await click(page, 'Undo');
+  await told(page, 'Undid the change');
+  assert.deepEqual(await ann.texts(), { 'C# [old].md': 'More tips', 'Home.md': '[[Sharp]]' });
+});
 
 test('of moves that were only sent together, one is undone', { skip }, async () => {
   const ann = await Owner.with({ 'a.md': 'a', 'b.md': 'b' });
