@@ -119,7 +119,7 @@ export function createKey(client, tenant = '', created) {
 			// This ends the form's error.
 			room.dispatchEvent(new Event('input', {bubbles: true}));
 		});
-	const room = h('div', {class: 'bar', hidden: true}, button('Revoke a key…', makeRoom), revoked);
+	const room = h('div', {hidden: true}, button('Revoke a key…', makeRoom), ' ', revoked);
 	const fields = [
 		{name: 'label', label: 'Label', hint, required: !tenant},
 		{name: 'role', label: 'Role', options: tenant ? ROLES : childRoles},
