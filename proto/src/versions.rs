@@ -62,6 +62,8 @@ pub enum Feature {
     SeparateTexts,
     /// A connected node stays lost while its disk hangs. An older leader would take it back.
     HungDisks,
+    /// A folder's erasure lists the copied versions once, and reads few addresses ahead.
+    LinearErasures,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
@@ -181,6 +183,7 @@ impl Feature {
         match self {
             Self::KeyLimits
             | Self::HungDisks
+            | Self::LinearErasures
             | Self::WriteExceptions
             | Self::EndedKeys
             | Self::DiskRefusals

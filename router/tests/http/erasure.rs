@@ -252,6 +252,23 @@ async fn copies_and_current_texts_stay_and_are_named() {
 }
 
 #[tokio::test]
+async fn a_copy_is_found_however_many_scrolls_have_moved_into_the_folder() {
+    let (_router, client) = Router::with_client(WILL).await;
+    for text in ["first", "second"] {
+        let write = |number| json!({"op": "write", "c": format!("in/n{number:03}"), "text": text});
+        let batch = json!({"ops": (0..600).map(write).collect::<Vec<_>>()});
+        succeed(&client, &format!("POST batch {batch}")).await;
+        run(&client, &format!("cp in/n599 {text}")).await;
+    }
+    let write = |number| json!({"op": "write", "c": format!("other/n{number}"), "text": "hay"});
+    let batch = json!({"ops": (0..1_100).map(write).collect::<Vec<_>>()});
+    succeed(&client, &format!("POST batch {batch}")).await;
+    run(&client, "cp other/ another/; mv in/ out/").await;
+    let report = erase(&client, "out/?recursive=true").await;
+    assert!(report.contains("first copy") && report.contains("second copy"), "{report}");
+}
+
+#[tokio::test]
 async fn a_report_says_if_it_is_incomplete() {
     let copies: Vec<_> = (0..101).map(|n| format!("cp a copy{n}")).collect();
     let (_router, client) = after(&format!("write a secret; {}; rm a", copies.join(";"))).await;

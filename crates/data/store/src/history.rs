@@ -20,6 +20,7 @@ pub(crate) mod journal_rows;
 pub(crate) mod journal_writer;
 pub(crate) mod kept_texts;
 pub(crate) mod lineage;
+mod lookup_cache;
 pub(crate) mod past;
 pub(crate) mod protection;
 pub(crate) mod recorder;

@@ -134,6 +134,11 @@ impl Format {
         self.has(Feature::RecursiveErasure)
     }
 
+    /// Whether a folder's erasure lists the copied versions once, and reads few addresses ahead.
+    pub(crate) const fn erases_linearly(self) -> bool {
+        self.has(Feature::LinearErasures)
+    }
+
     /// Whether a version that a move or a restore replaces keeps its own text.
     pub(crate) const fn separates_texts(self) -> bool {
         self.has(Feature::SeparateTexts)

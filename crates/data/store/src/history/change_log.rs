@@ -5,7 +5,7 @@
 //! The change that has deleted a protected version has one too.
 //! In data that was written without a journal, the changes in the history have such rows too.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,8 +17,10 @@ use ranch_proto::schema::ChangeDetails;
 use crate::db::read::view::View;
 use crate::error::StateError;
 use crate::history::change_rows::{ChangeKind, ChangeRow};
+use crate::history::earlier_versions::EarlierVersion;
 use crate::history::job_revisions::{JobRevisionRows, UnfinishedJob};
 use crate::history::journal_rows::{Record, page_of, split_after};
+use crate::history::lookup_cache::LookupCache;
 use crate::keys;
 
 /// Where a change is stored.
@@ -37,14 +39,41 @@ pub(crate) struct ChangeLog<'a> {
     group: GroupId,
     tenant: &'a str,
     /// The page in which a change was last looked up, and its number.
-    page: RefCell<Option<(u64, Vec<u8>)>>,
+    page: RefCell<Option<(u64, Arc<[u8]>)>>,
     /// The results of [`ChangeLog::job_at`].
     jobs: RefCell<BTreeMap<u64, Option<Arc<UnfinishedJob>>>>,
+    cache: OnceCell<LookupCache>,
 }
 
 impl<'a> ChangeLog<'a> {
     pub(crate) fn new(view: &'a View<'a>, group: GroupId, tenant: &'a str) -> Self {
-        Self { view, group, tenant, page: RefCell::default(), jobs: RefCell::default() }
+        let (page, jobs, cache) = <_>::default();
+        Self { view, group, tenant, page, jobs, cache }
+    }
+
+    /// Keeps the rows of later lookups. Apply must not call this: see [`LookupCache`].
+    pub(crate) fn cache_lookups(&self) {
+        self.cache.get_or_init(LookupCache::default);
+    }
+
+    /// Calls `read` with the row that has this key, if there is one.
+    pub(super) fn with_row<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&[u8]) -> Result<T, StateError>,
+    ) -> Result<Option<T>, StateError> {
+        match self.cache.get() {
+            Some(cache) => cache.row(self.view, key)?.map(|row| read(&row)).transpose(),
+            None => self.view.get(key)?.map(|row| read(&row)).transpose(),
+        }
+    }
+
+    /// All versions of a scroll that have a row, oldest first, if the cache can hold them.
+    pub(super) fn cached_versions(
+        &self,
+        scroll: &[u8],
+    ) -> Result<Option<Arc<[EarlierVersion]>>, StateError> {
+        self.cache.get().map_or(Ok(None), |cache| cache.versions(self.view, scroll))
     }
 
     pub(crate) fn view(&self) -> &'a View<'a> {
@@ -160,27 +189,33 @@ impl<'a> ChangeLog<'a> {
 
     /// Kind and time of a change, if it is still stored.
     pub(crate) fn get(&self, revision: u64) -> Result<Option<(ChangeKind, u64)>, StateError> {
-        let read = |change: &[u8]| ChangeRow::decode(change).map(|row| (row.kind, row.stamp_ms));
-        match self.view.get(&keys::change(self.group, self.tenant, revision))? {
-            Some(change) => read(&change).map(Some),
-            None => self.with_record(revision, |record| read(record.change)),
-        }
+        self.with_change(revision, |it| {
+            ChangeRow::decode(it.change).map(|row| (row.kind, row.stamp_ms))
+        })
     }
 
     /// The details of a change, if it has any and is still stored.
     pub(crate) fn details(&self, revision: u64) -> Result<Option<ChangeDetails>, StateError> {
-        let read = |change: &[u8]| ChangeRow::decode(change)?.details.decode();
-        match self.view.get(&keys::change(self.group, self.tenant, revision))? {
-            Some(change) => read(&change),
-            None => Ok(self.with_record(revision, |record| read(record.change))?.flatten()),
-        }
+        Ok(self
+            .with_change(revision, |it| ChangeRow::decode(it.change)?.details.decode())?
+            .flatten())
     }
 
     /// A change, if it is still stored.
     pub(crate) fn load(&self, revision: u64) -> Result<Option<LoadedChange>, StateError> {
-        match self.view.get(&keys::change(self.group, self.tenant, revision))? {
-            Some(change) => Ok(Some((change.to_vec(), None))),
-            None => self.with_record(revision, |it| Ok((it.change.to_vec(), it.length))),
+        self.with_change(revision, |it| Ok((it.change.to_vec(), it.length)))
+    }
+
+    /// Calls `read` with a change, from its own row or else from the journal.
+    fn with_change<T>(
+        &self,
+        revision: u64,
+        read: impl Fn(Record<'_>) -> Result<T, StateError>,
+    ) -> Result<Option<T>, StateError> {
+        let key = keys::change(self.group, self.tenant, revision);
+        match self.with_row(&key, |change| read(own_record(&key, change)?))? {
+            None => self.with_record(revision, read),
+            own => Ok(own),
         }
     }
 
@@ -200,7 +235,11 @@ impl<'a> ChangeLog<'a> {
         let mut page = self.page.borrow_mut();
         if page.as_ref().is_none_or(|(loaded, _)| *loaded != number) {
             let key = keys::journal(self.group, self.tenant, number);
-            *page = self.view.get(&key)?.map(|records| (number, records.to_vec()));
+            let records = match self.cache.get() {
+                Some(cache) => cache.row(self.view, &key)?,
+                None => self.view.get(&key)?.map(|records| records[..].into()),
+            };
+            *page = records.map(|records| (number, records));
         }
         let mut records = page.as_ref().map_or(&[][..], |(_, records)| records);
         while let Some(record) = Record::take(&mut records)? {

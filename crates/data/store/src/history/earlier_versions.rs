@@ -4,7 +4,7 @@
 //! record of the change that replaced it. So these versions form chains that lead backwards from
 //! the current version and from each version with a row.
 
-use crate::db::read::view::View;
+use crate::db::read::view::{View, decode_header};
 use crate::error::StateError;
 use crate::history::change_log::ChangeLog;
 use crate::history::change_rows::{ChangeRow, VersionRow, VersionText};
@@ -67,7 +67,7 @@ impl<'a> EarlierVersions<'a> {
     pub(crate) fn current(self) -> Result<Option<ScrollHeader>, StateError> {
         let mut key = self.scroll.to_vec();
         keys::set_kind(&mut key, keys::Kind::Header);
-        self.view.header(&key)
+        self.changes.with_row(&key, decode_header)
     }
 
     /// The newest earlier version before a revision.
@@ -123,10 +123,21 @@ impl<'a> EarlierVersions<'a> {
         {
             return Ok(());
         }
-        self.view.for_each_reverse(keys::version_bounds(self.scroll, 0, before), |key, row| {
-            let version = EarlierVersion::from_row(key, row)?;
+        let mut with_chain = |version: EarlierVersion| {
             Ok(visit(version)? && self.follow_chain(version.revision, &mut visit)?)
-        })
+        };
+        let Some(cached) = self.changes.cached_versions(self.scroll)? else {
+            let bounds = keys::version_bounds(self.scroll, 0, before);
+            return self.view.for_each_reverse(bounds, |key, row| {
+                with_chain(EarlierVersion::from_row(key, row)?)
+            });
+        };
+        for version in cached.iter().rev().filter(|it| it.revision < before) {
+            if !with_chain(*version)? {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// The revision from which on all versions with rows were written after a time; `None` if the
@@ -171,6 +182,9 @@ impl<'a> EarlierVersions<'a> {
 
     /// The first version with a row, from one revision to before another one.
     fn first_row(self, from: u64, to: u64) -> Result<Option<EarlierVersion>, StateError> {
+        if let Some(cached) = self.changes.cached_versions(self.scroll)? {
+            return Ok(cached.iter().copied().find(|it| (from..to).contains(&it.revision)));
+        }
         let mut first = None;
         self.view.for_each(keys::version_bounds(self.scroll, from, to), |key, row| {
             first = Some(EarlierVersion::from_row(key, row)?);

@@ -152,6 +152,9 @@ pub(crate) fn differences(past: &Past<'_>, list: &ListDifferences) -> Result<Rep
     let (key_ids, phext, undoes_completely) = (&list.authors, &list.phext, list.undoes_completely);
     let (pattern, follows_moves) = (&pattern, true);
     let returns_edits_until = list.returns_edited.then_some(u64::MAX);
+    if !key_ids.is_empty() {
+        past.changes.cache_lookups();
+    }
     let authorship = Authorship {
         past,
         key_ids,

@@ -93,6 +93,9 @@ impl RangePlanner {
             (usage.changes, usage.contents) = (now.changes, now.contents);
         }
         let changes = &ChangeLog::new(view, group, tenant);
+        if op.kind() == Kind::Restore {
+            changes.cache_lookups();
+        }
         let next = match &op.scopes() {
             Ok((scope, writable)) => {
                 let past = &Past { view, group, tenant, usage, changes, scope };

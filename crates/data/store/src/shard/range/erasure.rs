@@ -3,6 +3,7 @@
 //! A [walk] finds the versions. It also passes through versions that are erased already, so a new
 //! erasure completes an interrupted one.
 
+mod copied;
 mod folder;
 mod walk;
 
@@ -25,6 +26,9 @@ use crate::history::past::Selection;
 use crate::scrolls::vector_rows::VectorRows;
 use crate::shard::scroll_executor::ScrollExecutor;
 use crate::shard::vectors;
+
+/// Maximum addresses that a step of a folder's erasure reads. Some may have nothing to erase.
+const READ_AHEAD_MAX: u32 = 4 * walk::STEP_ADDRESSES_MAX as u32;
 
 /// What a step has found.
 pub(crate) struct Found {
@@ -79,7 +83,7 @@ pub(crate) fn check_folder(
         progress.set_state(State::NoSource);
         return Ok(());
     };
-    Folder::read(step, &pattern, progress.after.clone())?.check(progress)
+    Folder::read(step, &pattern, progress.after.clone(), step.op.limit)?.check(progress)
 }
 
 fn erase_folder(
@@ -95,10 +99,14 @@ fn erase_folder(
     else {
         return Ok(());
     };
-    let mut folder = Folder::read(step, &pattern, progress.after.clone())?;
+    let is_linear = executor.format().erases_linearly();
+    let keys_max = if is_linear { step.op.limit.min(READ_AHEAD_MAX) } else { step.op.limit };
+    let mut folder = Folder::read(step, &pattern, progress.after.clone(), keys_max)?;
     let (named, began) = (step.past.key_of_part(&progress.after), progress.undo_at);
     let erasure = progress.erasure.get_or_insert_default();
-    let found = Walk::new(step, named, Some(&mut folder), began, erasure).advance(batch)?;
+    let mut walk = Walk::new(step, named, Some(&mut folder), began, erasure);
+    walk.may_list_copied = is_linear;
+    let found = walk.advance(batch)?;
     progress.after = folder.after.clone();
     remove(executor, step, found, Target::Folder(folder.selection()), progress, batch)
 }

@@ -423,6 +423,13 @@ impl<'a> Planner<'a> {
     /// Restores a scroll to its earlier version.
     fn restore(&mut self, at: &Address<'_>, pattern: &Pattern) -> Result<Decision, StateError> {
         let past = self.past;
+        // A free address has no space to give back. But `Slice::Whole` replays old entries, whose
+        // plans end by the effort that they have counted.
+        let is_freeing = self.progress.state() == State::Deleting;
+        let may_skip = self.uncovered.is_none() && !matches!(self.slice, Slice::Whole);
+        if is_freeing && at.header.is_none() && may_skip {
+            return Ok(Decision::Skip);
+        }
         let last = at.header.map(|now| now.revision).or(at.newest.map(|last| last.until));
         let (undo, until) = match self.target(at, pattern)? {
             Continue(target) => target,
@@ -446,7 +453,6 @@ impl<'a> Planner<'a> {
                 return Ok(Decision::Refuse(State::ChangedLater, self.item(at, earlier)?.change));
             }
         }
-        let is_freeing = self.progress.state() == State::Deleting;
         let merged_length = merged.as_ref().map(|merged| merged.text.len() as u64);
         let length = merged_length.or(earlier.map(|version| version.length().into()));
         let shrinks = |length| at.header.is_some_and(|now| length < u64::from(now.length));

@@ -34,6 +34,7 @@ impl<'a> Folder<'a> {
         step: &'a Step<'a>,
         pattern: &'a Pattern,
         after: Bytes,
+        keys_max: u32,
     ) -> Result<Self, StateError> {
         let mut folder = Self { step, pattern, after, keys: VecDeque::new(), end: None };
         let (past, mut keys, mut last) = (step.past, VecDeque::new(), Vec::new());
@@ -44,7 +45,7 @@ impl<'a> Folder<'a> {
                     keys.push_back(at.key.to_vec());
                 }
                 past.scroll_part(at.key).clone_into(&mut last);
-                Ok(keys.len() < step.op.limit as usize && past.view.meter().work() < work_max)
+                Ok(keys.len() < keys_max as usize && past.view.meter().work() < work_max)
             })?;
         (folder.keys, folder.end) = (keys, (!has_ended).then(|| last.into()));
         Ok(folder)

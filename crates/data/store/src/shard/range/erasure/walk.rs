@@ -20,11 +20,11 @@ use bytes::Bytes;
 use ranch_proto::job::step_work;
 use ranch_proto::schema::erasure::kept::Reason;
 use ranch_proto::schema::erasure::visit::Kind;
-use ranch_proto::schema::erasure::{Erased, Kept, Visit};
+use ranch_proto::schema::erasure::{Copied, Erased, Kept, Visit};
 use ranch_proto::schema::{Cause, Erasure};
 
-use super::Found;
 use super::folder::Folder;
+use super::{Found, copied};
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::history::earlier_versions::EarlierVersion;
@@ -39,11 +39,13 @@ const REPORTED_MAX: usize = 100;
 /// may fill half of it.
 const PENDING_MAX: usize = 256;
 /// Maximum addresses at which one step erases. Each may have many vectors.
-const STEP_ADDRESSES_MAX: usize = 16;
+pub(super) const STEP_ADDRESSES_MAX: usize = 16;
 /// Maximum protected deletions that the last step examines.
 const UNTRACED_MAX: usize = 1_000;
 /// Maximum searches for copies of versions outside a folder. Each may read the whole journal.
 const SEARCHES_MAX: u32 = 1_000;
+/// The [`Visit::from`] of the search that lists all [copied](super::copied) versions.
+const ALL_COPIES: u64 = u64::MAX;
 
 /// The first visits for the versions before a revision. `named` is the key of a header.
 pub(super) fn begin(past: &Past<'_>, named: &[u8], before: u64) -> Result<Vec<Visit>, StateError> {
@@ -83,6 +85,7 @@ pub(super) struct Walk<'a, 'f> {
     work_max: u64,
     eraser: Eraser,
     scrolls: BTreeSet<Vec<u8>>,
+    pub(super) may_list_copied: bool,
 }
 
 /// A visited version.
@@ -102,7 +105,18 @@ impl<'a, 'f> Walk<'a, 'f> {
     ) -> Self {
         let (past, eraser, scrolls) = (step.past, Eraser::default(), BTreeSet::new());
         let work_max = past.view.meter().work() + step_work();
-        Self { step, past, named, folder, began, erasure, work_max, eraser, scrolls }
+        Self {
+            step,
+            past,
+            named,
+            folder,
+            began,
+            erasure,
+            work_max,
+            eraser,
+            scrolls,
+            may_list_copied: false,
+        }
     }
 
     /// Makes the next visits, at least one.
@@ -284,7 +298,10 @@ impl<'a, 'f> Walk<'a, 'f> {
     ) -> Result<(), StateError> {
         let (revision, until) = (at.id.revision, earlier.map_or(self.began + 1, |it| it.until));
         // The first search has found the copies of the folder's own versions.
-        if until > revision + 1 && !self.is_in_folder(&at.id.scroll)? {
+        if until > revision + 1
+            && !self.is_in_folder(&at.id.scroll)?
+            && self.may_be_copied(revision, until)
+        {
             if self.erasure.searches < SEARCHES_MAX {
                 self.erasure.searches += u32::from(self.folder.is_some());
                 let kind = Kind::Search.into();
@@ -307,7 +324,46 @@ impl<'a, 'f> Walk<'a, 'f> {
         Ok(())
     }
 
+    /// Whether a version needs a search for its copies up to `until`. Begins the list of copied
+    /// versions once the searches have cost as much as that list will, or approach their limit.
+    fn may_be_copied(&mut self, revision: u64, until: u64) -> bool {
+        let Erasure { copied, searches, searched, pending, .. } = &mut *self.erasure;
+        if self.may_list_copied && copied.is_none() {
+            let is_due = *searched >= self.began || *searches >= SEARCHES_MAX / 2;
+            *searched += until - revision;
+            // The list must not take the last place on the stack from another search.
+            if is_due && pending.len() < PENDING_MAX / 4 {
+                *copied = Some(Copied::default());
+                let (kind, until) = (Kind::Search.into(), self.began + 1);
+                pending.push(Visit { kind, from: ALL_COPIES, until, ..Visit::default() });
+            }
+        }
+        copied.as_ref().is_none_or(|copied| copied::may_contain(copied, revision))
+    }
+
+    fn list_copied(&mut self, visit: Visit) -> Result<(), StateError> {
+        let period = (visit.revision, visit.until);
+        let found = self.past.next_copy(|_| Ok(true), period, self.work_max)?;
+        let list = self.erasure.copied.get_or_insert_default();
+        let revision = match found {
+            CopySearch::Found { original, copy } => {
+                copied::add(list, original);
+                copy.revision
+            }
+            CopySearch::Paused(revision) => revision,
+            CopySearch::Done => {
+                list.is_complete = true;
+                return Ok(());
+            }
+        };
+        self.erasure.pending.push(Visit { revision, ..visit });
+        Ok(())
+    }
+
     fn search(&mut self, visit: Visit) -> Result<(), StateError> {
+        if visit.from == ALL_COPIES {
+            return self.list_copied(visit);
+        }
         let past = self.past;
         let is_wanted = |it: &VersionId| match visit.from {
             0 => self.is_in_folder(&it.scroll),
