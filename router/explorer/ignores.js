@@ -98,7 +98,7 @@ export async function ignored(files, table, diskIgnoresCase, named = new Set()) 
 	const secretNames = table.secret_names
 		.flatMap(line => line.split(' '))
 		.flatMap(text => compile(text, 0, true));
-	const copyName = new RegExp(table.copy_name, 'i');
+	const copyNames = table.copy_names.map(text => new RegExp(text, 'i'));
 	for (const [path] of files) {
 		const [steps, names] = [entries(path), path.split(/(?<=\/)/)];
 		const objectionTo = (/** @type {string[]} */ names, steps = entries(names.join(''))) => {
@@ -114,7 +114,7 @@ export async function ignored(files, table, diskIgnoresCase, named = new Set()) 
 			)
 				return 'a temporary file';
 			const end = name.endsWith('/') ? '/' : '';
-			const original = originals(name.replace(/\/$/, ''), copyName)
+			const original = originals(name.replace(/\/$/, ''), copyNames)
 				.map(it => names.with(at, it + end))
 				.find(it => objectionTo(it) && !isWanted(steps, at, false));
 			return original && `it may be a copy of ${original.join('')}, which is left out`;
@@ -189,20 +189,17 @@ function objection(steps, at, isSecret) {
 
 /**
  * The names from which a tool may have made this one. A sync's own conflict copies are public.
- * @param {string} name @param {RegExp} copyName
+ * @param {string} name @param {RegExp[]} copyNames
  * @returns {string[]}
  */
-function originals(name, copyName) {
-	if (/ \(conflict \d{4}-\d\d-\d\d [\da-f]{6}[ )]/.test(name)) return [];
-	const found = [];
-	for (let [next, last] = [name, '']; next !== last; next = next.replace(copyName, '$1$2')) {
-		last = next;
-		for (let rest = next; ; rest = rest.slice('copy of '.length)) {
-			found.push(rest);
-			if (!/^copy of /i.test(rest)) break;
-		}
+function originals(name, copyNames) {
+	const found = new Set([name]);
+	// The loop also visits the names that it adds.
+	for (const copy of found) {
+		if (/ \(conflict \d{4}-\d\d-\d\d [\da-f]{6}[ )]/.test(copy)) continue;
+		for (const pattern of copyNames) found.add(copy.replace(pattern, '$1$2'));
 	}
-	return found.slice(1);
+	return [...found].slice(1);
 }
 
 /** @param {string[]} lines @param {Typos} table @param {string} base @param {boolean} ignoresCase */

@@ -472,7 +472,7 @@ interface Overview {
 /** The contents of typos.json. A repair has a description, an expression and its replacement. */
 interface Typos {
   file_name: string;
-  copy_name: string;
+  copy_names: string[];
   temporary: string[];
   secret_names: string[];
   repairs: [string, string, string][];

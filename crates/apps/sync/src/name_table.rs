@@ -10,9 +10,10 @@ use serde::Deserialize;
 pub struct NameTable {
     /// Matches the names that people give to an ignore file, in lower case.
     pub file_name: String,
-    /// What git, editors, file managers and other sync tools add to the name of a copy. The groups
-    /// are the parts of the original name.
-    pub copy_name: String,
+    /// What git, editors, file managers and other sync tools add to the name of a copy. The two
+    /// groups are the parts of the original name. Additions that can overlap need separate
+    /// expressions, because each finds only one original.
+    pub copy_names: Vec<String>,
     /// Rules for the temporary files of editors, browsers and systems, and for the vault marker.
     pub temporary: Vec<String>,
     /// Rules for visible names that commonly hold secrets if git ignores them, separated by spaces.

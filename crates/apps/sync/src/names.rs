@@ -2,8 +2,7 @@
 //! if it stays inside the folder and does not reach the data of another program.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
-use std::iter::successors;
+use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
 
 use chrono::NaiveDate;
@@ -38,9 +37,6 @@ const GENERATED: &str = "
     target build _build dist obj coverage _site .next .nuxt .svelte-kit .gradle .terraform .cache";
 /// Maximum length of the extension in the name of a conflict copy, in bytes.
 const EXTENSION_BYTES_MAX: usize = 16;
-
-/// What some programs put before the name of a copy, in any case.
-const COPY_PREFIX: &str = "copy of ";
 
 /// Which names a file system accepts and distinguishes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -209,29 +205,35 @@ pub fn is_conflict_copy(path: &str) -> bool {
 }
 
 /// The paths from which a file or one of its folders may have been copied, each with that entry.
-/// A sync makes its own conflict copies only of synced files.
 pub fn copied_from(path: &str) -> impl Iterator<Item = (&str, String)> {
-    static PATTERN: LazyLock<Regex> = LazyLock::new(|| compile("i", &TABLE.copy_name));
-    let original = |name: &str| {
-        (PATTERN.is_match(name) && !is_conflict_copy(name)).then(|| {
-            let mut parts = PATTERN.create_captures();
-            PATTERN.captures(name, &mut parts);
-            parts.interpolate_string(name, "$1$2")
-        })
-    };
     prefixes_of(path).flat_map(move |entry| {
         let name = file_name(entry);
         let (folder, rest) = (&entry[..entry.len() - name.len()], &path[entry.len()..]);
-        // The original's own name may have a prefix or a suffix, so each combination counts.
-        let names = successors(Some(name.to_owned()), move |name| original(name));
-        let names = names.flat_map(|name| successors(Some(name), |it| without_copy_prefix(it)));
-        let names = names.skip(1);
-        let names = names.filter(|name| !name.trim_matches('.').is_empty());
+        let names = originals(name).into_iter().filter(|name| !name.trim_matches('.').is_empty());
         names.map(move |name| (entry, format!("{folder}{name}{rest}")))
     })
 }
 
-fn without_copy_prefix(name: &str) -> Option<String> {
-    let (start, rest) = name.split_at_checked(COPY_PREFIX.len())?;
-    (start.eq_ignore_ascii_case(COPY_PREFIX) && !is_conflict_copy(name)).then(|| rest.to_owned())
+/// The names from which tools may have made this one, nearest first. An original may itself be
+/// named like a copy, so each reading counts: `a.bak.orig` may come from `a.bak`, `a.orig` or `a`.
+fn originals(name: &str) -> Vec<String> {
+    let mut found: Vec<_> = direct_originals(name).collect();
+    let (mut known, mut next) = (found.iter().cloned().collect::<HashSet<_>>(), 0);
+    while let Some(copy) = found.get(next).cloned() {
+        found.extend(direct_originals(&copy).filter(|it| known.insert(it.clone())));
+        next += 1;
+    }
+    found
+}
+
+/// A sync makes its own conflict copies only of synced files.
+fn direct_originals(name: &str) -> impl Iterator<Item = String> {
+    static PATTERNS: LazyLock<Vec<Regex>> =
+        LazyLock::new(|| TABLE.copy_names.iter().map(|it| compile("i", it)).collect());
+    let matching = PATTERNS.iter().filter(move |it| it.is_match(name) && !is_conflict_copy(name));
+    matching.map(move |pattern| {
+        let mut parts = pattern.create_captures();
+        pattern.captures(name, &mut parts);
+        parts.interpolate_string(name, "$1$2")
+    })
 }

@@ -581,6 +581,19 @@ fn a_copy_stays_out_if_its_original_is_named_like_a_copy() {
 }
 
 #[test]
+fn a_copy_of_a_moved_backup_stays_out() {
+    let setup = Setup::new(&[("a.md", "synced")]);
+    setup.folder.set_ignore_file("/x.txt");
+    setup.save("x.txt.bak", "private");
+    setup.sync();
+    assert!(setup.folder.move_file("x.txt.bak", "d/x.txt.bak"));
+    setup.sync();
+    setup.save("d/x.txt.bak.orig", "private, and edited");
+    setup.sync();
+    assert_eq!(setup.scrolls(), ["a.md"]);
+}
+
+#[test]
 fn an_exception_counts_only_if_the_owner_has_written_or_accepted_it() {
     let world = World::<DiskFolder>::new(0, Naming::default());
     let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
