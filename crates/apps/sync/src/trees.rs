@@ -12,6 +12,7 @@ use std::path::Path;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::local::Stat;
 use crate::names;
 use crate::plan::Origin;
 use crate::report::Side;
@@ -368,40 +369,64 @@ impl Trees {
     /// Finds the synced files that have given their paths to other notes. `replaced` has the paths
     /// whose files may be other ones since the last scan, with the old ids.
     ///
+    /// A later scan no longer knows those ids. So the `unread` files count too, which the scan has
+    /// listed but failed to read. Each may have any contents of its size.
+    ///
     /// An editor also replaces a file, and may keep the old one. But its temporary file or its
     /// backup has another type.
-    pub(crate) fn mark_displaced(&mut self, replaced: &BTreeMap<String, u64>) {
+    pub(crate) fn mark_displaced(
+        &mut self,
+        replaced: &BTreeMap<String, u64>,
+        unread: &BTreeMap<String, Stat>,
+    ) {
         fn type_of(path: &str) -> Option<&OsStr> {
             if names::is_document(path) { Some("md".as_ref()) } else { Path::new(path).extension() }
         }
         if replaced.is_empty() {
             return;
         }
+        let may_arrive =
+            |path: &str, row: &Row| replaced.contains_key(path) || row.synced.is_none();
+        let is_note = |path: &str, size: u64| {
+            names::is_document(path) && size > 0 && names::copied_from(path).next().is_none()
+        };
         let (mut arrived, mut left) = (HashSet::new(), HashSet::new());
         let (mut arrived_notes, mut left_notes) = (HashSet::new(), HashSet::new());
         for (path, row) in self.iter() {
             let old_id = replaced.get(path);
-            let is_changed_note = || names::is_document(path) && row.has_local_change();
-            if let Some(file) = row.local.filter(|_| old_id.is_some() || row.synced.is_none()) {
+            if let Some(file) = row.local.filter(|_| may_arrive(path, row)) {
                 arrived.insert((row.file_id, type_of(path)));
-                if is_changed_note() && file.size > 0 && names::copied_from(path).next().is_none() {
+                if row.has_local_change() && is_note(path, file.size) {
                     arrived_notes.insert(file.digest);
                 }
             }
             if let Some(synced) = row.synced.filter(|_| old_id.is_some() || row.local.is_none()) {
                 left.insert((*old_id.unwrap_or(&row.file_id), type_of(path)));
-                left_notes.extend((is_changed_note() && synced.size > 0).then_some(synced.digest));
+                if row.has_local_change() && names::is_document(path) && synced.size > 0 {
+                    left_notes.insert(synced.digest);
+                }
+            }
+        }
+        let mut unread_sizes = HashSet::new();
+        for (path, file) in unread.iter().filter(|(path, _)| may_arrive(path, &self.get(path))) {
+            arrived.insert((file.id, type_of(path)));
+            if self.get(path).synced.is_none() && is_note(path, file.size) {
+                unread_sizes.insert(file.size);
             }
         }
         let displaced_id = |(path, &old_id): (&String, &u64)| {
             let (row, kind) = (self.get(path), type_of(path));
-            let is_moved = ![old_id, row.file_id].contains(&0)
-                && (arrived.contains(&(old_id, kind)) || left.contains(&(row.file_id, kind)));
-            let (old, new) = (row.synced?.digest, row.local?.digest);
+            let new_id = unread.get(path).map(|it| it.id).or(row.local.map(|_| row.file_id))?;
+            let is_moved = ![old_id, new_id].contains(&0)
+                && (arrived.contains(&(old_id, kind)) || left.contains(&(new_id, kind)));
+            let (old, new) = (row.synced?, row.local.map(|file| file.digest));
             let may_be_moved = names::is_document(path)
-                && (arrived_notes.contains(&old) || left_notes.contains(&new));
+                && (arrived_notes.contains(&old.digest)
+                    || unread_sizes.contains(&old.size)
+                    || new.is_some_and(|it| left_notes.contains(&it)));
+            let old = Some(old.digest);
             match row.displaced_id() {
-                Some(id) if id == row.file_id || (id == Synced::UNCLEAR_ID && old == new) => None,
+                Some(id) if id == new_id || (id == Synced::UNCLEAR_ID && old == new) => None,
                 Some(id) => Some(id),
                 None if is_moved => Some(old_id),
                 None => (may_be_moved && old != new).then_some(Synced::UNCLEAR_ID),

@@ -121,7 +121,7 @@ fn mark_displaced(State { head, trees, .. }: &mut State) {
     // Such a file may have moved to the path of one that the scan has found to be displaced.
     let known = trees.iter().filter_map(|(path, row)| Some((path.to_owned(), row.displaced_id()?)));
     let replaced: BTreeMap<_, _> = known.chain(files).collect();
-    trees.mark_displaced(&replaced);
+    trees.mark_displaced(&replaced, &BTreeMap::new());
 }
 
 /// `current` describes the scroll, if it has the contents that were sent.

@@ -283,6 +283,29 @@ fn a_new_note_does_not_follow_the_note_whose_name_it_has_taken() {
     }
 }
 
+/// A scan may fail to read the renamed file, or the new one.
+#[test]
+fn a_new_note_does_not_follow_the_note_whose_name_it_has_taken_after_an_error() {
+    for has_inodes in [true, false] {
+        for steps in 0.. {
+            let setup = Setup::new(&[("a.md", "mill")]);
+            setup.0.machines[0].has_inodes.set(has_inodes);
+            assert!(setup.folder().move_file("a.md", "mine.md"));
+            setup.create(0, "a.md", "draft");
+            setup.move_scrolls(&[("a.md", "public/a.md")]);
+            setup.0.steps_until_error.set(Some(steps));
+            let _ = setup.0.sync_with(0, Options::default());
+            if setup.0.steps_until_error.take().is_some() {
+                break;
+            }
+            setup.sync(&[0]);
+            let (scrolls, log) = (setup.0.tenant.borrow().files(), setup.0.log.borrow().join("\n"));
+            let drafts = scrolls.iter().filter(|(_, text)| text.starts_with(b"# draft"));
+            assert!(drafts.map(|(path, _)| path).eq(["a.md"]), "the draft has moved:\n{log}");
+        }
+    }
+}
+
 #[test]
 fn an_edit_is_a_conflict_if_its_note_may_have_been_moved_or_copied() {
     for (first, expected) in

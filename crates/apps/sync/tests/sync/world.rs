@@ -99,6 +99,8 @@ pub struct World<F: Syncable> {
     pub examined: Cell<usize>,
     /// The number of steps after which a sync crashes.
     pub steps_left: Cell<Option<usize>>,
+    /// The number of steps after which a single one fails.
+    pub steps_until_error: Cell<Option<usize>>,
     /// Whether only the first folder is edited.
     pub has_one_author: Cell<bool>,
     has_secrets: Cell<bool>,
@@ -132,6 +134,7 @@ impl<F: Syncable> World<F> {
             requests: Cell::new(0),
             examined: Cell::new(0),
             steps_left: Cell::new(None),
+            steps_until_error: Cell::new(None),
             has_one_author: Cell::new(false),
             has_secrets: Cell::new(false),
             renamed_folders: RefCell::default(),
@@ -247,7 +250,9 @@ impl<F: Syncable> World<F> {
             self.note(format!("{who}: crash"));
             machine.has_crashed.set(true);
         }
-        !machine.has_crashed.get() && !self.happens(chances.error)
+        let until_error = self.steps_until_error.take();
+        self.steps_until_error.set(until_error.and_then(|it| it.checked_sub(1)));
+        !machine.has_crashed.get() && !self.happens(chances.error) && until_error != Some(0)
     }
 
     /// Runs a sync that may fail, but only because of an injected fault or of the guard.

@@ -76,24 +76,29 @@ impl<L: Local> SyncedFolder<L> {
         for (path, problem) in skipped {
             self.holds.add(&path, Until::Scan, problem);
         }
-        let mut replaced = BTreeMap::new();
-        for (path, stat) in files {
+        let (mut replaced, mut unread) = (BTreeMap::new(), BTreeMap::new());
+        for (path, listed) in files {
             let Row { local: before, file_id, synced, .. } = self.row(&path);
-            if before.is_some_and(|file| file.stamp == stat.stamp) {
+            if before.is_some_and(|file| file.stamp == listed.stamp) {
                 continue;
             }
-            match self.read_and_record(&path, 0, 0) {
+            let id = match self.read_and_record(&path, 0, 0) {
                 Ok((stat, contents)) => {
                     let known = before.map(|file| (file.digest, file.is_executable));
                     has_changed |= known != Some((contents.digest, stat.is_executable));
-                    if synced.is_some() && (stat.id == 0 || stat.id != file_id) {
-                        replaced.insert(path, file_id);
-                    }
+                    stat.id
                 }
-                Err(failure) => self.skip(&path, failure),
+                Err(failure) => {
+                    self.skip(&path, failure);
+                    unread.insert(path.clone(), listed);
+                    listed.id
+                }
+            };
+            if synced.is_some() && (id == 0 || id != file_id) {
+                replaced.insert(path, file_id);
             }
         }
-        self.state.trees.mark_displaced(&replaced);
+        self.state.trees.mark_displaced(&replaced, &unread);
         // A watch scans without a run. Before the first run, the location may still be wrong.
         if self.protection.privacy.memory.is_urgent() && self.state.location().is_some() {
             self.save()?;
