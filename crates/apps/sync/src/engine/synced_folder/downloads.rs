@@ -192,26 +192,16 @@ impl<'a, L: Local> Downloads<'a, L> {
             Step::Nothing | Step::Upload | Step::RemoveLocal => Verdict::Keep,
             Step::Merge => self.merge(path, base, contents)?,
         };
-        match &verdict {
-            Verdict::Keep | Verdict::Forget => Ok(()),
-            Verdict::Write(written) => self.folder.protection.check_change(
-                &self.folder.state.trees,
-                path,
-                Some(&written.held),
-            ),
-            Verdict::Conflict => {
-                self.folder.protection.check_change(&self.folder.state.trees, path, None).and_then(
-                    |()| {
-                        self.folder.protection.check_change(
-                            &self.folder.state.trees,
-                            path,
-                            Some(&contents.held),
-                        )
-                    },
-                )
-            }
-        }
-        .map_err(Failure::Problem)?;
+        // After a conflict, the scroll takes the file's place.
+        let arriving = match &verdict {
+            Verdict::Keep | Verdict::Forget => return Ok((verdict, synced)),
+            Verdict::Write(written) => written,
+            Verdict::Conflict => contents,
+        };
+        let SyncedFolder { protection, state, .. } = &*self.folder;
+        protection
+            .check_change(&state.trees, path, Some(&arriving.held))
+            .map_err(Failure::Problem)?;
         Ok((verdict, synced))
     }
 
