@@ -310,10 +310,7 @@ impl<L: Local, R: Remote> Engine<L, R> {
             steps = planning::steps(folder, tenant.identity(), options, &Traces::default());
         }
         let traces = origins::trace(folder, tenant, &steps).await?;
-        if tenant.hints.confirm_bases(folder, &steps, &traces)
-            || !traces.origins.is_empty()
-            || !traces.replaced.is_empty()
-        {
+        if tenant.hints.confirm_bases(folder, &steps, &traces) || !traces.is_empty() {
             steps = planning::steps(folder, tenant.identity(), options, &traces);
         }
         if planning::hold_in_use(folder, &steps, options.deletions == Deletions::Undo) {

@@ -50,6 +50,14 @@ pub(crate) struct Traces {
     pub doubtful: BTreeSet<String>,
     /// The paths of changed files whose present scrolls are other notes.
     pub replaced: BTreeSet<String>,
+    /// The paths of changed files whose scrolls may have moved, but were not found.
+    pub lost: BTreeSet<String>,
+}
+
+impl Traces {
+    pub fn is_empty(&self) -> bool {
+        self.origins.is_empty() && self.replaced.is_empty() && self.lost.is_empty()
+    }
 }
 
 /// Where a moved scroll comes from.
@@ -180,6 +188,8 @@ pub(crate) fn plan(input: Input<'_>) -> Plan<'_> {
             plan.blocked.insert(path, problem);
         } else if input.traces.replaced.contains(path) {
             plan.actions.insert(path, Action::Forget);
+        } else if input.traces.lost.contains(path) && action_for(row) == Action::Upload {
+            plan.actions.insert(path, Action::SetAside);
         } else {
             plan.actions.insert(path, action_for(row));
         }

@@ -100,6 +100,19 @@ pub fn stays<'a>(history: &'a [Version], path: &'a str, revision: u64) -> Vec<St
     stays
 }
 
+/// An entry for each scroll that has left a path after a revision: the revision that a move has
+/// given it elsewhere, or `None` if it was deleted.
+pub fn departures(
+    history: &[Version],
+    path: &str,
+    after: u64,
+) -> impl Iterator<Item = Option<u64>> {
+    let later = history.iter().filter(move |it| it.revision > after);
+    let deletions = later.filter(move |it| it.size.is_none() && it.path.as_deref() == Some(path));
+    // A move writes its target directly before it deletes its source.
+    deletions.map(|it| (it.cause == Some(ChangeCause::Move)).then(|| it.revision - 1))
+}
+
 /// If a version restores one from an earlier stay: the last revision of that stay. The history does
 /// not name the restored version, so it is taken to be the latest of its size.
 fn restored_stay_end(version: &Version, older: &[&Version]) -> Option<u64> {

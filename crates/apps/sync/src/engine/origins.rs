@@ -3,12 +3,14 @@
 //!
 //! A change of a file goes only to the scroll whose [history](super::lineage) leads to the synced
 //! version. If the history no longer reaches that version and shows no move, the path decides.
+//!
+//! The search is bounded. If it ends before it has found a moved scroll, the edit is a conflict.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::Steps;
 use super::folders::paths_of;
-use super::lineage::{read_history, stays};
+use super::lineage::{departures, read_history, stays};
 use super::synced_folder::SyncedFolder;
 use super::tenant::Tenant;
 use crate::batches::batches;
@@ -56,7 +58,8 @@ pub async fn trace(
     if !search.gone.is_empty() {
         search.add_changed(&folder.state.trees, steps);
         // Changed files come first, so that a twin without a change does not take their scrolls.
-        search.follow_moves(tenant, Row::has_local_change, |_| true).await?;
+        let missed = search.follow_moves(tenant, Row::has_local_change, |_| true).await?;
+        search.follow_departures(&mut tenant.remote, missed).await?;
         match_contents(folder, tenant, &mut search).await?;
         search.follow_moves(tenant, |_| true, is_new).await?;
     }
@@ -121,20 +124,22 @@ impl<'a> Search<'a> {
             self.traces.replaced.insert(from.to_owned());
         }
         self.changed.remove(to);
+        self.traces.lost.remove(from);
         self.traces
             .origins
             .insert(to.to_owned(), Origin { path: from.to_owned(), revision, place });
     }
 
     /// Reads the histories of some changed scrolls, until the wanted rows have their partners.
+    /// If it gives up, it returns the rows that still lack one.
     async fn follow_moves(
         &mut self,
         Tenant { remote, hints, .. }: &mut Tenant<impl Remote>,
         is_wanted: fn(&Row) -> bool,
         is_candidate: fn(&Row) -> bool,
-    ) -> Result<(), SyncError> {
+    ) -> Result<BTreeSet<&'a str>, SyncError> {
         let wanted = self.gone.iter().filter(|(_, row)| is_wanted(row));
-        let mut wanted: HashSet<_> = wanted.map(|(path, _)| *path).collect();
+        let mut wanted: BTreeSet<_> = wanted.map(|(path, _)| *path).collect();
         let file_names: HashSet<_> = wanted.iter().map(|path| names::file_name(path)).collect();
         let candidates = self.changed.iter().filter(|(_, row)| is_candidate(row));
         let mut candidates: Vec<_> = candidates.map(|(path, row)| (*path, *row)).collect();
@@ -145,11 +150,38 @@ impl<'a> Search<'a> {
         let mut misses = 0;
         for (to, row) in candidates {
             if wanted.is_empty() || misses == MISSES_MAX {
-                break;
+                return Ok(wanted);
             }
             if self.examined.insert(to) {
                 let from = self.find_source(remote, to, row.remote_revision()).await?;
                 misses += usize::from(!from.is_some_and(|from| wanted.remove(from)));
+            }
+        }
+        Ok(BTreeSet::new())
+    }
+
+    /// Asks the old paths' own histories where their scrolls have gone. That finds a scroll which
+    /// is unchanged since its move. The others are lost, unless they were only deleted.
+    async fn follow_departures(
+        &mut self,
+        remote: &mut impl Remote,
+        paths: BTreeSet<&'a str>,
+    ) -> Result<(), SyncError> {
+        let by_revision: HashMap<_, _> =
+            self.changed.iter().map(|(path, row)| (row.remote_revision(), *path)).collect();
+        for from in paths {
+            let Some(synced) = self.gone.get(from).and_then(|row| row.synced) else { continue };
+            let history = remote.history(from).await?.unwrap_or_default();
+            let departures: Vec<_> = departures(&history, from, synced.revision).collect();
+            if departures.is_empty() || departures.iter().any(Option::is_some) {
+                self.traces.lost.insert(from.to_owned());
+            }
+            for revision in departures.into_iter().flatten() {
+                if let Some(&to) = by_revision.get(&revision)
+                    && self.examined.insert(to)
+                {
+                    self.find_source(remote, to, revision).await?;
+                }
             }
         }
         Ok(())

@@ -366,6 +366,31 @@ fn an_edit_finds_its_renamed_note_among_many_new_ones() {
     assert!(scrolls["z.md"].ends_with(EDIT.as_bytes()) && !scrolls.contains_key("y.md"));
 }
 
+/// Here, all scrolls have moved. After an interrupted run, none seems to have.
+#[test]
+fn an_edit_follows_or_conflicts_if_no_change_points_to_its_note() {
+    let changes: [(fn(&Setup), _, _); 3] = [
+        (|it| it.move_scrolls(&[("y.md", "z.md")]), "z.md", 0),
+        (|it| it.move_scrolls(&[("y.md", "x.md"), ("x.md", "z.md")]), "y (conflict", 1),
+        (|it| _ = it.0.tenant.borrow_mut().put("y.md", None), "y.md", 0),
+    ];
+    for (change, expected, conflicts) in changes {
+        let setup = Setup::new(&[("y.md", "mill")]);
+        setup.edit(0, "y.md");
+        change(&setup);
+        for number in 0..450 {
+            setup.create(CLIENT, &format!("a/{number}.md"), &number.to_string());
+        }
+        setup.move_scrolls(&[("a/", "b/")]);
+        setup.sync(&[0]);
+        let mut scrolls = setup.0.tenant.borrow().files();
+        scrolls.retain(|_, text| text.ends_with(EDIT.as_bytes()));
+        let edited: Vec<_> = scrolls.into_keys().collect();
+        assert!(matches!(&edited[..], [it] if it.starts_with(expected)), "{expected}: {edited:?}");
+        assert_eq!(setup.conflicts(), conflicts);
+    }
+}
+
 #[test]
 fn a_change_follows_its_note_to_the_old_path_of_a_renamed_file() {
     // The new name of the vet's file also fits a renamed folder.
