@@ -48,7 +48,7 @@ pub async fn plan_local(
     steps: &mut Steps,
 ) -> Result<(), SyncError> {
     let renames = local_renames(folder, steps);
-    let gone = emptied_here(&folder.state.trees, steps)
+    let gone = folders::emptied(&folder.state.trees, Side::Local, vacated(steps))
         .into_iter()
         .filter(|it| !folder.local().has_folder(it));
     let gone: Steps = gone.map(|it| (Action::AnnounceRemoval, it.to_owned())).collect();
@@ -58,10 +58,10 @@ pub async fn plan_local(
     Ok(())
 }
 
-fn emptied_here<'a>(trees: &Trees, steps: &'a Steps) -> BTreeSet<&'a str> {
+/// The paths whose scrolls the steps delete or move.
+fn vacated(steps: &Steps) -> impl Iterator<Item = &str> {
     let moved = folders::remote_moves(steps).into_iter().map(|(from, _)| from);
-    let leaving = paths_of(steps, &Action::DeleteRemote).chain(moved);
-    folders::emptied(trees, Side::Local, leaving)
+    paths_of(steps, &Action::DeleteRemote).chain(moved)
 }
 
 /// The id of the folder that is at a path, or else of the last one that was there.
@@ -71,7 +71,10 @@ pub fn folder_id(folder: &SyncedFolder<impl Local>, path: &str) -> Option<u64> {
 
 /// The folders whose ids have turned up under new names.
 pub fn local_renames(folder: &SyncedFolder<impl Local>, steps: &Steps) -> Renames {
-    let emptied = emptied_here(&folder.state.trees, steps).into_iter();
+    // An id outlives its folder's rename, so only the loss of a file that was there counts. A
+    // deletion that has followed its scroll to a path has no file id.
+    let lost_files = vacated(steps).filter(|path| folder.row(path).file_id != 0);
+    let emptied = folders::emptied(&folder.state.trees, Side::Local, lost_files).into_iter();
     let by_id: HashMap<_, _> =
         emptied.filter_map(|it| Some((*folder.state.folder_ids.get(it)?, it))).collect();
     if by_id.is_empty() {

@@ -335,6 +335,18 @@ fn a_note_that_others_have_deleted_does_not_return_with_its_renamed_folder() {
 }
 
 #[test]
+fn a_deletion_that_follows_its_note_does_not_repeat_an_old_folder_rename() {
+    let setup = Setup::new(&[("p/a.md", "mill"), ("b.md", "vet")]);
+    setup.0.move_folder(0, "p", "q");
+    setup.sync(&[0, 1]);
+    setup.folder().delete("b.md");
+    setup.create(0, "q/new.md", "draft");
+    setup.move_scrolls(&[("b.md", "p/b.md")]);
+    setup.create(CLIENT, "p/c.md", "dairy");
+    setup.assert_notes("p/c.md=dairy q/a.md=mill q/new.md=draft", 0);
+}
+
+#[test]
 fn a_deletion_reaches_a_note_that_has_moved_away_and_back() {
     let setup = Setup::new(&[("p/a.md", "mill"), ("p/b.md", "vet")]);
     setup.folder().delete("p/a.md");
