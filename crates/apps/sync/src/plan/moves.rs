@@ -93,6 +93,8 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) -> Renamed<
         new.retain(|&(to, row)| {
             let source = sources.get_mut(&likeness(to, &row)).and_then(Option::take);
             let Some((from, has_scroll)) = source else { return true };
+            // Even if the scroll cannot follow, a weaker trait must not pair either file again.
+            missing.remove(from);
             match (has_scroll, row.remote.is_some()) {
                 // The paths keep their actions, but the scroll stays until the file is uploaded.
                 (true, false) if !may_move(to) => {
@@ -106,13 +108,11 @@ pub fn find_local_renames<'a>(input: Input<'a>, plan: &mut Plan<'a>) -> Renamed<
                 }
                 (false, false) => {
                     renamed.insert(from, to);
-                    missing.remove(from);
                     return false;
                 }
-                (true, _) => return true,
+                (true, _) => return false,
             }
             plan.actions.remove(from);
-            missing.remove(from);
             false
         });
     }

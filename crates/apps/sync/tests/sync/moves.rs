@@ -241,6 +241,18 @@ fn an_edit_is_not_merged_into_a_file_that_was_moved_over_its_own() {
 }
 
 #[test]
+fn a_namesake_in_a_renamed_folder_is_not_a_note_that_has_moved_elsewhere() {
+    let setup = Setup::new(&[("p/a.md", "mill"), ("p/b.md", "vet")]);
+    // The scroll cannot follow its file to this path.
+    setup.create(CLIENT, "c.md", "farm");
+    assert!(setup.folder().move_file("p/a.md", "c.md"));
+    setup.create(0, "p/a.md", "dairy");
+    setup.0.move_folder(0, "p", "q");
+    setup.edit(1, "p/a.md");
+    setup.assert_notes("copy=mill c.md=farm p/a.md=mill+ q/a.md=dairy q/b.md=vet", 1);
+}
+
+#[test]
 fn an_editors_backup_is_not_the_note() {
     let setup = Setup::new(&[("a.md", "mill")]);
     assert!(setup.folder().move_file("a.md", "a.md.bak"));
