@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use super::lineage::departures;
 use super::lookups;
 use super::synced_folder::SyncedFolder;
 use super::tenant::Tenant;
@@ -63,7 +64,7 @@ pub async fn resolve<R: Remote>(
         }
         let is_done = match (synced, written) {
             (_, Some(written)) => row.local.is_some_and(|file| file.digest == written),
-            (None, None) => row.has_remote_change(),
+            (None, None) => is_deleted(&mut tenant.remote, &path, &row).await?,
             (Some(sent), None) => {
                 uploads.push((path, sent, row.remote));
                 continue;
@@ -107,6 +108,14 @@ pub async fn resolve<R: Remote>(
     // The reads may have found revisions that the remote tree does not have yet.
     tenant.pull(&mut folder.state).await?;
     Ok(true)
+}
+
+/// Whether a scroll's deletion may have arrived. If somebody has moved the scroll instead, the
+/// deletion must still follow it.
+async fn is_deleted(remote: &mut impl Remote, path: &str, row: &Row) -> Result<bool, SyncError> {
+    let Some(synced) = row.synced.filter(|_| row.has_remote_change()) else { return Ok(false) };
+    let history = remote.history(path).await?.unwrap_or_default();
+    Ok(departures(&history, path, synced.revision).last().flatten().is_none())
 }
 
 /// Finds the uploaded and moved files that have given their paths to other notes. The scan could

@@ -100,8 +100,8 @@ pub fn stays<'a>(history: &'a [Version], path: &'a str, revision: u64) -> Vec<St
     stays
 }
 
-/// An entry for each scroll that has left a path after a revision: the revision that a move has
-/// given it elsewhere, or `None` if it was deleted.
+/// An entry for each scroll that has left a path after a revision, latest first: the revision that
+/// a move has given it elsewhere, or `None` if it was deleted.
 pub fn departures(
     history: &[Version],
     path: &str,

@@ -196,6 +196,21 @@ fn a_deletion_follows_its_note_unless_somebody_has_edited_that() {
 }
 
 #[test]
+fn a_deletion_follows_its_note_after_a_crash() {
+    for steps in 0.. {
+        let setup = Setup::new(&[("a.md", "mill"), ("b.md", "vet")]);
+        setup.folder().delete("a.md");
+        setup.0.steps_left.set(Some(steps));
+        let _ = setup.0.sync_with(0, Options::default());
+        if setup.0.tenant.borrow_mut().rename("a.md", "c.md").is_err() {
+            break;
+        }
+        setup.0.steps_left.take();
+        setup.assert_notes("b.md=vet", 0);
+    }
+}
+
+#[test]
 fn a_dry_run_shows_where_a_deletion_goes() {
     let setup = Setup::new(&[("a.md", "mill")]);
     setup.folder().delete("a.md");
