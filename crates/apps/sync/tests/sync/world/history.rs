@@ -13,9 +13,9 @@ use std::rc::Rc;
 use ranch_sync::names::Naming;
 
 use super::folder::Files;
-use super::{Chances, Syncable, World};
+use super::{CLIENT, Chances, Syncable, World};
 use computer::{Computer, Step, Tool, WORK_INDEX};
-use oracle::Oracle;
+use oracle::{Oracle, notes};
 
 /// Syncs of each computer at the end, after which all must be in step.
 const FINAL_SYNCS: usize = 3;
@@ -118,6 +118,13 @@ impl<F: Syncable> History<F> {
         // A deleted download looks like one that the crash has prevented, so the sync repeats it.
         for text in &self.computers[who].unrecorded {
             if before[who].values().any(|it| it == text) && files.values().all(|it| it != text) {
+                self.oracle.note_revival(text);
+            }
+        }
+        // A file that moves before its interrupted removal looks like one restored from the trash.
+        for (path, text, note) in notes(&files).filter(|_| !self.computers[who].is_sure()) {
+            let is_stored = notes(&before[CLIENT]).any(|(.., stored)| stored == note);
+            if !is_stored && before[who].get(path) != Some(text) {
                 self.oracle.note_revival(text);
             }
         }
