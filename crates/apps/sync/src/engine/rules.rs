@@ -10,6 +10,7 @@ use crate::local::{Failure, Local};
 use crate::names;
 use crate::privacy::rule_file::BYTES_MAX;
 use crate::remote::Remote;
+use crate::trees::Row;
 
 /// Maximum times that a round reads the rules again, because they have changed meanwhile.
 const ATTEMPTS_MAX: usize = 5;
@@ -34,7 +35,10 @@ async fn try_to_fetch(
     folder: &mut SyncedFolder<impl Local>,
     remote: &mut impl Remote,
 ) -> Result<bool, SyncError> {
-    let changed = folder.state.trees.iter().filter(|(_, row)| row.has_remote_change());
+    // A copy of the folder may lack the synced version too.
+    let may_be_new =
+        |row: &Row| row.has_remote_change() || row.synced.is_some_and(|it| it.is_copied);
+    let changed = folder.state.trees.iter().filter(|(_, row)| may_be_new(row));
     let changed = changed
         .filter(|(path, _)| names::gitignore_folder(path).is_some())
         .filter(|(path, _)| !folder.protection.privacy.ignore.contains(path));

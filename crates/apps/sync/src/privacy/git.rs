@@ -243,8 +243,9 @@ impl GitRules {
         let mut withdrawals = Vec::new();
         for folder in folders_with_slash(from) {
             let removed = self.withdrawals(folder).iter().map(|[old, new]| (old, new.lines(true)));
-            let present = self.local.get(folder).into_iter().flatten().map(|it| (it, &[][..]));
-            for (file, kept) in present.chain(removed) {
+            let incoming = self.incoming.get(folder).map(|(_, file)| file);
+            let present = self.local.get(folder).into_iter().flatten().chain(incoming);
+            for (file, kept) in present.map(|it| (it, &[][..])).chain(removed) {
                 let RuleSource { name, way, base, .. } = &file.source;
                 let old = format!("{way}{}", &from[folder.len()..]);
                 let moved = |line: &String| {

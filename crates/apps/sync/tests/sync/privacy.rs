@@ -159,6 +159,28 @@ fn a_folder_does_not_become_a_left_out_one_when_the_sync_moves_its_notes_away() 
 }
 
 #[test]
+fn rules_that_wait_for_their_download_follow_a_renamed_folder() {
+    for is_copy in [true, false] {
+        let world = World::<MemoryFolder>::new(0, Naming::default());
+        let (folder, sync) = (&world.machines[0].folder, || world.sync_with(0, Options::default()));
+        world.write(0, "Work/plan.md", b"public");
+        sync().unwrap();
+        world.tenant.borrow_mut().put(".gitignore", Some(b"/Work/1on1*"));
+        if is_copy {
+            sync().unwrap();
+            folder.become_copy();
+            folder.delete(".gitignore");
+        }
+        world.tenant.borrow_mut().rename("Work/", "Job/").unwrap();
+        sync().unwrap();
+        world.write(0, "Job/1on1.md", b"private");
+        sync().unwrap();
+        let scrolls: Vec<_> = world.tenant.borrow().files().into_keys().collect();
+        assert_eq!(scrolls, [".gitignore", "Job/plan.md"], "{is_copy}");
+    }
+}
+
+#[test]
 fn rules_follow_a_renamed_folder() {
     let renames: [fn(&World<DiskFolder>, &str, &str); 5] = [
         |it, from, to| {
