@@ -52,7 +52,10 @@ impl Mover {
         });
         let mut rows = TenantSource::open(self.source.reader(), tenant);
         let throttle = self.handles.moves.throttles.register(tenant, rows.backlog());
+        // The first step would wait for an open job, which can take longer than its deadline.
+        let no_jobs = self.catch_up(None).await?;
         tokio::try_join!(self.step(from, Step::Prepare(true)), self.step(to, Step::Begin(true)))?;
+        drop(no_jobs);
         self.send_pass(&mut rows, &throttle, MovePass::Copy).await?;
         self.report(|progress| {
             progress.total_bytes = progress.copied_bytes;
@@ -60,7 +63,7 @@ impl Mover {
         });
         self.send_pass(&mut rows, &throttle, MovePass::Compare).await?;
         self.report(|progress| progress.set_stage(Stage::CatchingUp));
-        let _no_jobs = self.catch_up(&mut rows, &throttle).await?;
+        let _no_jobs = self.catch_up(Some((&mut rows, &throttle))).await?;
         self.report(|progress| progress.set_stage(Stage::Switching));
         let held = Instant::now();
         let last = async {
@@ -71,21 +74,22 @@ impl Mover {
         Ok(held)
     }
 
-    /// Sends changed rows until few are left and the tenant has no job. No further job begins until
-    /// the result is dropped: the hold would have to wait for it, and then for all its rows.
+    /// Waits until the tenant has no job, and few changed rows of a begun `copy` are left to send.
+    /// No further job begins until the result is dropped: the hold would have to wait for it, and
+    /// then for all its rows.
     async fn catch_up<'a>(
         &'a self,
-        rows: &mut TenantSource,
-        throttle: &Throttle<'_>,
+        mut copy: Option<(&mut TenantSource, &Throttle<'_>)>,
     ) -> Result<impl Sized + use<'a>, MoveError> {
         let (tenant, mut accepted) = (&self.record.tenant, CAUGHT_UP);
         let delay_jobs = || async { (self.source.delay_jobs(tenant).await, Instant::now()) };
         let mut no_jobs = None;
         loop {
             // The last changes of a small tenant fit into one command, which no pass shortens.
-            let is_behind = estimated_bytes(&self.source, tenant) > SMALL_BYTES_MAX
-                && self.send_pass(rows, throttle, MovePass::CatchUp).await? > accepted;
-            if is_behind {
+            if let Some((rows, throttle)) = &mut copy
+                && estimated_bytes(&self.source, tenant) > SMALL_BYTES_MAX
+                && self.send_pass(rows, throttle, MovePass::CatchUp).await? > accepted
+            {
                 accepted = LONG_ROUND.min(accepted + CAUGHT_UP);
             } else {
                 if no_jobs.is_none() {
