@@ -393,9 +393,11 @@ async fn a_move_updates_canvases_and_bases_of_its_own_vault_or_names_them() {
     ];
     let (_router, client) = Router::with_client(WILL).await;
     write(&client, staying.into_iter().chain(before)).await;
+    let wide: Vec<u8> =
+        format!("\u{feff}{old_canvas}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for path in ["home/Wide.canvas", "work/Wide.canvas"] {
         let url = format!("/api/v2/files/{path}");
-        assert_eq!(client.send(Method::PUT, &url, &b"\xff\xfe{\0"[..]).await.status, 200);
+        assert_eq!(client.send(Method::PUT, &url, wide.clone()).await.status, 200);
     }
     let request = "/api/v2/move?from=work/a/Plan.md&to=work/Sale.md&update_links=true";
     for dry_run in [true, false] {

@@ -234,9 +234,10 @@ fn sizes((edit, shown): &(TextEdit, Vec<LinkChange>)) -> [usize; 3] {
 }
 
 /// A file in an unknown encoding as UTF-8, in which at least its ASCII characters are right.
-/// UTF-16 pads them with zeros.
+/// UTF-16 pads them with zeros, and begins with a mark that no parser expects.
 fn legible(bytes: &[u8]) -> Bytes {
-    String::from_utf8_lossy(bytes).replace('\0', "").into()
+    let text = String::from_utf8_lossy(bytes);
+    text.trim_start_matches(char::REPLACEMENT_CHARACTER).replace('\0', "").into()
 }
 
 /// Empty for bytes that are not UTF-8.
