@@ -16,7 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // These fields are large and rarely set. Unboxed, they would enlarge the messages of every
     // write.
     config.boxed(".ranch.v1.CommandResult.range").boxed(".ranch.v1.Request.body.meta");
-    config.boxed(".ranch.v1.RangeProgress.erasure");
+    config.boxed(".ranch.v1.RangeProgress.erasure").boxed(".ranch.v1.Request.body.gossip");
     config.boxed(".ranch.v1.Reply.body.meta").boxed(".ranch.v1.StepPlan.action.long_op");
     // These fields are rarely set. Unboxed, they would enlarge every operation and change.
     config.boxed(".ranch.v1.ChangeDetails.ancestors");

@@ -150,7 +150,7 @@ impl Gossiper {
     async fn run_round(&self, peers: &[NodeId]) -> Round {
         let links = &self.cluster.links;
         let answers = peers.iter().map(|&node| async move {
-            let body = Some(request::Body::Gossip(self.own_gossip()));
+            let body = Some(request::Body::Gossip(Box::new(self.own_gossip())));
             let deadline = Instant::now() + links.timeout(node, REPLY_TIMEOUT);
             let request = Request { body, expires_at_us: clock_us(deadline), ..Request::default() };
             let asked_ms = host::uptime_ms();

@@ -276,7 +276,7 @@ mod tests {
         let vote = |node| {
             request::Body::Vote(VoteRequest { vote: vote_for(node), ..VoteRequest::default() })
         };
-        let gossip = |node| request::Body::Gossip(Gossip { node, ..Gossip::default() });
+        let gossip = |node| request::Body::Gossip(Box::new(Gossip { node, ..Gossip::default() }));
         assert!(TWO.authorize(&request(of(2), append(2))).is_ok());
         assert!(TWO.authorize(&request(of(2), append(1))).is_err());
         assert!(TWO.authorize(&request(of(1), append(1))).is_err());
@@ -349,8 +349,8 @@ mod tests {
             Body::MayDiscardData(2),
             Body::Survey(SurveyRequest::default()),
             meta(Action::Recover(Recover::default())),
-            Body::Gossip(Gossip::default()),
-            Body::Gossip(Gossip { node: 2, ..Gossip::default() }),
+            Body::Gossip(Box::default()),
+            Body::Gossip(Box::new(Gossip { node: 2, ..Gossip::default() })),
             meta(Action::Bootstrap(Bootstrap::default())),
             meta(Action::ShardInitialized(1)),
             meta(Action::TenantPurged(TenantPurged::default())),

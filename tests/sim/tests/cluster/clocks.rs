@@ -154,7 +154,8 @@ fn timely_gossip_reports_a_clock_that_has_stopped() {
             let exchange = async |node, gossip| {
                 let link = links.get(node, Lane::Control).unwrap();
                 link.connected().await;
-                let (body, expires_at_us) = (Some(Body::Gossip(gossip)), clock_us(Instant::now()));
+                let (body, expires_at_us) =
+                    (Some(Body::Gossip(Box::new(gossip))), clock_us(Instant::now()));
                 let request = Request { body, expires_at_us, ..Request::default() };
                 match link.call(request, Instant::now() + BRIEFLY).await.unwrap().body {
                     Some(reply::Body::Gossip(gossip)) => *gossip,

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use bytes::Bytes;
 use ranch_http_client::api::{self, Attributes, Hasher};
+use ranch_platform::plural::counted;
 use ranch_proto::Coordinate;
 use ranch_sync::Objection;
 use ranch_sync::names::{normalized, prefixes_of};
@@ -131,8 +132,8 @@ pub fn find(
     }
     for ((entry, reason), files) in left_out {
         if files.len() > NAMED_FILES_MAX {
-            let (shown, count) = (folder.join(&entry), files.len());
-            found.skipped.push(format!("{}, with {count} files: {reason}", shown.display()));
+            let (shown, count) = (folder.join(&entry), counted(files.len(), "file"));
+            found.skipped.push(format!("{}, with {count}: {reason}", shown.display()));
         } else {
             found.skipped.extend(files.iter().map(|shown| format!("{shown}: {reason}")));
         }
