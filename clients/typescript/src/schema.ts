@@ -154,6 +154,7 @@ export interface WatchChange {
   p: string;
   revision: number;
   text?: string;
+  undo_at?: number;
 }
 
 /** The answer of `watch`. */

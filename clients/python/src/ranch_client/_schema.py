@@ -177,6 +177,7 @@ class WatchChange(TypedDict):
     p: str
     revision: int
     text: NotRequired[str]
+    undo_at: NotRequired[int]
 
 
 class Watch(TypedDict):
