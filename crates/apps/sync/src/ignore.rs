@@ -80,7 +80,7 @@ impl Ignore {
     }
 
     /// The secrets that keep a file from being uploaded. Only a rule that names the file itself
-    /// waives any: whoever releases a folder or `*.md` does not think of credentials.
+    /// waives any: a user who releases a folder or `*.md` does not think of credentials.
     pub fn secrets_for(&self, path: &str, all: &Secrets) -> Secrets {
         if self.named.lists(path, false) { all.without_guesses() } else { all.clone() }
     }
