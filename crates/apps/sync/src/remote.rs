@@ -82,7 +82,7 @@ pub struct Change {
     pub cause: Option<ChangeCause>,
     /// Present if the scroll was moved with its folder, and both paths are in the synced folder.
     pub folder_move: Option<Box<FolderMove>>,
-    /// Who has made the change. An agent that uses a login has another id than the login's key.
+    /// The author of the change. An agent that uses a login has another id than the login's key.
     pub key_id: String,
     pub modified: String,
     /// `None` if the ranch does not know it.

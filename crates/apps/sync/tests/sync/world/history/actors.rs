@@ -19,7 +19,7 @@ const ATTACHMENTS: &str = "Attachments/";
 const TEMPLATE: &str = "# Notes\n\n@\n\nWhat are the three most important things to do today?\n\n\
                         ## Agenda\n\n- Prices\n\n## Decisions\n\n- None so far\n";
 
-/// Who changes the cluster directly.
+/// An actor that changes the cluster directly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Client {
     /// Its own key covers only the [`FOLDERS`].
