@@ -86,7 +86,8 @@ fn open(options: &NodeOptions, damage: DamageMarker) -> Result<NodeData, NodeErr
     let log = LogStore::open(&dir.join("log"), log_options)?;
     let memory = options.memory();
     let state_options = StateOptions {
-        block_cache_bytes: memory.block_cache_bytes as usize,
+        block_cache_bytes: memory.block_cache_bytes as usize / 2,
+        row_cache_bytes: memory.block_cache_bytes as usize / 2,
         write_buffer_bytes: memory.write_buffer_bytes as usize,
         busy_write_buffer_bytes: memory.busy_write_buffer_bytes as usize,
         large_batches_max: memory.processors as usize * 2,

@@ -14,6 +14,8 @@ use crate::db::disk::range_compaction::COMPACTION_BYTES;
 pub struct StateOptions {
     /// Size of the cache for blocks, filters and indexes, in bytes.
     pub block_cache_bytes: usize,
+    /// Size of the cache for the rows of scrolls, in bytes.
+    pub row_cache_bytes: usize,
     /// Size of a write buffer, in bytes. There are at most three.
     pub write_buffer_bytes: usize,
     /// Size to which write buffers grow under sustained load if disk space is ample, in bytes.
@@ -39,7 +41,8 @@ impl Default for StateOptions {
     /// At most about 100 MiB, which leaves a node of 300 MiB room for logs and connections.
     fn default() -> Self {
         Self {
-            block_cache_bytes: 48 << 20,
+            block_cache_bytes: 24 << 20,
+            row_cache_bytes: 24 << 20,
             write_buffer_bytes: 16 << 20,
             busy_write_buffer_bytes: 0,
             search_index_bytes: 64 << 20,

@@ -19,19 +19,22 @@ use ranch_platform::host;
 use ranch_platform::tenant_cache::TenantCache;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::{LogId, MetricFamily};
-use rocksdb::{DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
+use rocksdb::{DB, ErrorKind, FlushOptions, ReadOptions, WriteBatch};
 
 use crate::db::apply::applied::decode_applied;
 use crate::db::apply::apply_times::ApplyTimes;
 use crate::db::apply::large_command_permit::LargeCommandLimiter;
 use crate::db::apply::progress::Progress;
 use crate::db::caches::block_sums::{self, BlockSums, Counts, Sum};
+use crate::db::caches::row_cache::Lookup;
 use crate::db::caches::search_index_cache::IndexCache;
 use crate::db::disk::base_level::BaseLevel;
 use crate::db::disk::deleted_rows::{Backlog, RemovedRanges};
 use crate::db::disk::reclaim::Collector;
 use crate::db::inbox::Inboxes;
 use crate::db::options::StateOptions;
+use crate::db::read::row::Row;
+use crate::db::read::rows_read;
 use crate::db::read::view::View;
 use crate::db::write::changed_keys::KeyTrackers;
 use crate::db::write::writer::{DatabaseStatus, Writer};
@@ -129,7 +132,7 @@ impl StateStore {
             db,
             clocks,
             inboxes: Inboxes::new(root.join(INBOXES_DIR)),
-            writer: Writer::new(),
+            writer: Writer::new(options.row_cache_bytes),
             write_buffer_bytes: AtomicU64::new(options.write_buffer_bytes as u64),
             options,
             plain: ReadOptions::default(),
@@ -215,7 +218,7 @@ impl StateStore {
         self.flush()
     }
 
-    /// Memory of write buffers, cached blocks and open tables, in bytes.
+    /// Memory of write buffers, cached blocks and rows, and open tables, in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let properties = [
             "rocksdb.cur-size-all-mem-tables",
@@ -223,7 +226,7 @@ impl StateStore {
             "rocksdb.estimate-table-readers-mem",
         ];
         let read = |name: &&str| self.db.property_int_value(*name).ok().flatten();
-        properties.iter().filter_map(read).sum()
+        properties.iter().filter_map(read).sum::<u64>() + self.writer.rows.bytes()
     }
 
     /// Sets where damage is recorded.
@@ -323,10 +326,20 @@ impl StateStore {
         &self.db
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, StateError> {
-        let row = self.db.get_pinned_opt(key, &self.plain);
-        row.inspect(|row| crate::db::read::rows_read::count(key, row.as_deref()))
-            .map_err(StateError::engine("read a row"))
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Row<'_>>, StateError> {
+        let row = match self.writer.rows.get(key) {
+            Lookup::Hit(row) => row.map(Row::Cached),
+            Lookup::Miss(ticket) => {
+                let row = self.db.get_pinned_opt(key, &self.plain);
+                let row = row.map_err(StateError::engine("read a row"))?;
+                if let Some(ticket) = ticket {
+                    self.writer.rows.fill(ticket, key, row.as_deref());
+                }
+                row.map(Row::Stored)
+            }
+        };
+        rows_read::count(key, row.as_deref());
+        Ok(row)
     }
 
     pub(crate) fn write(&self, batch: WriteBatch) -> Result<(), StateError> {

@@ -3,4 +3,5 @@
 pub(crate) mod batch;
 pub(crate) mod changed_keys;
 pub(crate) mod pending_rows;
+pub(crate) mod row_changes;
 pub(crate) mod writer;

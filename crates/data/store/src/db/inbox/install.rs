@@ -92,7 +92,7 @@ impl SealedInbox {
             let mut options = IngestExternalFileOptions::default();
             options.set_move_files(true);
             let ingested =
-                store.writer.change(|| store.db().ingest_external_file_opts(&options, files));
+                store.writer.ingest(|| store.db().ingest_external_file_opts(&options, files));
             ingested.map_err(StateError::engine("ingest a snapshot"))
         };
         match count {

@@ -3,9 +3,10 @@
 //! Each lookup and each step of an iterator charges the meter of the view.
 
 use ranch_proto::sizes::PIECE_BYTES;
-use rocksdb::{DB, DBPinnableSlice, ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{DB, ReadOptions, SnapshotWithThreadMode};
 
 use crate::db::read::meter::Meter;
+use crate::db::read::row::Row;
 use crate::db::read::rows::Rows;
 use crate::db::read::rows_read;
 use crate::db::store::StateStore;
@@ -44,14 +45,17 @@ impl<'a> View<'a> {
         &self.meter
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<DBPinnableSlice<'_>>, StateError> {
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Row<'_>>, StateError> {
         let row = match &self.source {
             Source::Latest(store) => store.get(key)?,
             Source::Snapshot(rows) => rows
                 .get_pinned(key)
                 .inspect(|row| rows_read::count(key, row.as_deref()))
-                .map_err(StateError::engine("read a row"))?,
-            Source::Files(db) => db.get_pinned(key).map_err(StateError::engine("read a row"))?,
+                .map_err(StateError::engine("read a row"))?
+                .map(Row::Stored),
+            Source::Files(db) => {
+                db.get_pinned(key).map_err(StateError::engine("read a row"))?.map(Row::Stored)
+            }
         };
         self.meter.charge_rows(1);
         self.meter.charge_bytes((key.len() + row.as_deref().map_or(0, <[u8]>::len)) as u64);

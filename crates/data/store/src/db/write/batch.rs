@@ -27,13 +27,12 @@ const ENTRIES_MAX: usize = 256;
 /// A batch is written once its entries and their rows hold this many bytes of memory.
 const BYTES_MAX: usize = 4 << 20;
 /// A batch is also written once its rows alone have this size, so that they rarely outgrow
-/// [`RESERVED_LARGE_BYTES`].
+/// [`RESERVED_BYTES`].
 const ROW_BYTES_MAX: usize = 256 << 10;
-/// Initial capacity of a batch, in bytes, so that most batches never reallocate.
-const RESERVED_BYTES: usize = 64 << 10;
-/// The same for a batch that begins with a large entry. From 1 MiB, glibc would map new memory for
-/// each batch, and the page faults would take a sixth of an upload's CPU time.
-const RESERVED_LARGE_BYTES: usize = 1_000 << 10;
+/// Initial capacity of a batch, in bytes. A batch that grows row by row copies its bytes about twice
+/// more. From 1 MiB, glibc would map new memory for each batch, and the page faults would take a
+/// sixth of an upload's CPU time.
+const RESERVED_BYTES: usize = 1_000 << 10;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
 /// Size of a batch from which writing it is worth a switch to another thread, in bytes. The batch
@@ -79,18 +78,8 @@ impl Default for ApplyBatch {
 impl ApplyBatch {
     /// Counts an entry, and the bytes of memory that it holds until the batch is written.
     pub(crate) fn count_entry(&mut self, bytes: usize) {
-        if bytes >= SLOW_BYTES {
-            self.expect_many_rows();
-        }
         self.entries += 1;
         self.held_bytes += bytes;
-    }
-
-    /// Reserves memory, because a batch that grows row by row copies its bytes about twice more.
-    pub(crate) fn expect_many_rows(&mut self) {
-        if self.rows.is_empty() {
-            self.rows = WriteBatch::with_capacity_bytes(RESERVED_LARGE_BYTES);
-        }
     }
 
     /// Counts further bytes of memory that are held until the batch is written.

@@ -9,17 +9,19 @@
 //! seconds, and resumes when a write buffer fits. Until then, writes wait here.
 //!
 //! Every write and every ingestion goes through this module, so that the garbage collector can make
-//! all other changes wait while it rewrites rows.
+//! all other changes wait while it rewrites rows, and so that the [`RowCache`] misses no change.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use parking_lot::{RwLock, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ranch_platform::host;
 use rocksdb::{DB, ErrorKind, WriteBatch, WriteOptions};
 
 use crate::db::apply::run_blocking::run_blocking;
+use crate::db::caches::row_cache::RowCache;
 use crate::db::write::batch::SLOW_WRITE_BYTES;
+use crate::db::write::row_changes::{RowChange, row_changes};
 
 /// Time between two attempts to write while the database waits for disk space.
 const NO_SPACE_PAUSE: Duration = Duration::from_millis(50);
@@ -50,6 +52,7 @@ pub(crate) struct Writer {
     /// Changes of rows share this lock, and a rewrite holds it alone.
     order: RwLock<()>,
     written_bytes: AtomicU64,
+    pub(in crate::db) rows: RowCache,
 }
 
 /// While this exists, no row changes.
@@ -59,7 +62,7 @@ pub(in crate::db) struct Exclusive<'a> {
 }
 
 impl Exclusive<'_> {
-    /// Writes a batch, and then lets the waiting changes proceed.
+    /// Writes rows with the values that they have, and then lets the waiting changes proceed.
     pub(in crate::db) fn write(self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         let written = db.write_opt(batch, &self.writer.waiting);
         RwLockWriteGuard::unlock_fair(self.guard);
@@ -68,7 +71,7 @@ impl Exclusive<'_> {
 }
 
 impl Writer {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(row_cache_bytes: usize) -> Self {
         let [waiting, failing_if_stalled] = [false, true].map(|no_slowdown| {
             let mut options = WriteOptions::default();
             options.disable_wal(true);
@@ -82,6 +85,7 @@ impl Writer {
             is_closing: AtomicBool::new(false),
             order: RwLock::new(()),
             written_bytes: AtomicU64::new(0),
+            rows: RowCache::new(row_cache_bytes),
         }
     }
 
@@ -101,12 +105,17 @@ impl Writer {
         }
     }
 
-    /// Runs something that changes rows, such as an ingestion, between two rewrites. It must not
-    /// call [`Writer::write`].
-    pub(crate) fn change<T>(&self, change: impl FnOnce() -> T) -> T {
-        let shared = self.order.try_read_for(SHORT_WAIT);
-        let _shared = shared.unwrap_or_else(|| run_blocking(|| self.order.read()));
-        change()
+    /// Runs an ingestion, which may change any row. It must not call [`Writer::write`].
+    pub(crate) fn ingest<E>(&self, ingest: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        let _shared = self.between_rewrites();
+        let change = self.rows.begin_change([RowChange::Unknown].into_iter());
+        let result = ingest();
+        change.end(result.is_ok());
+        result
+    }
+
+    fn between_rewrites(&self) -> RwLockReadGuard<'_, ()> {
+        self.order.try_read_for(SHORT_WAIT).unwrap_or_else(|| run_blocking(|| self.order.read()))
     }
 
     pub(in crate::db) fn exclusive(&self) -> Exclusive<'_> {
@@ -120,7 +129,11 @@ impl Writer {
 
     pub(crate) fn write(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {
         self.written_bytes.fetch_add(batch.size_in_bytes() as u64, Relaxed);
-        self.change(|| self.write_shared(db, batch))
+        let _shared = self.between_rewrites();
+        let change = self.rows.begin_change(row_changes(&batch));
+        let result = self.write_shared(db, batch);
+        change.end(result.is_ok());
+        result
     }
 
     fn write_shared(&self, db: &DB, batch: WriteBatch) -> Result<(), rocksdb::Error> {

@@ -22,9 +22,6 @@ use crate::shard::range::edits;
 use crate::shard::range::plan::{Item, Plan};
 use crate::value::ScrollHeader;
 
-/// Number of items whose texts can outgrow a batch's usual capacity.
-const MANY_ITEMS: usize = 16;
-
 /// Whether the planner reads earlier versions until the last step. A move does so to find out which
 /// shared scrolls were hidden by scrolls that it has already moved.
 pub(super) fn reads_history(command: &Command, usage: &UsageRow) -> bool {
@@ -46,9 +43,6 @@ impl JobHandler<'_> {
     ) -> Result<bool, StateError> {
         let (command, time) = (step.command, step.time);
         let op = command.range_op().ok_or(MALFORMED)?;
-        if planned.items.len() >= MANY_ITEMS {
-            batch.expect_many_rows();
-        }
         let (group, tenant) = (self.group, command.tenant.as_str());
         let (view, usage) = (&View::latest(self.store), UsageRow::decode(&step.job.usage)?);
         let changes = &ChangeLog::new(view, group, tenant);

@@ -95,7 +95,7 @@ fn rewrite_batch<'a>(
     let exclusive = store.writer.exclusive();
     for key in &live {
         if let Some(value) = store.get(key)? {
-            batch.put(key, value);
+            batch.put(key, &*value);
         }
     }
     exclusive.write(store.db(), batch).map_err(StateError::engine("rewrite rows"))?;
