@@ -147,6 +147,8 @@ struct State {
     /// starts from this value.
     sent: u64,
     added: u64,
+    /// Number of the messages that have left the queue.
+    messages: u64,
     sent_bytes: usize,
     tenants: FlowShares,
     internal_frames: usize,
@@ -161,6 +163,7 @@ impl Default for State {
             turns: FxHashMap::default(),
             sent: 0,
             added: 0,
+            messages: 0,
             sent_bytes: 0,
             tenants: FlowShares::new(TENANT_BYTES_MAX, TENANT_SHARE_DIVISOR),
             internal_frames: 0,
@@ -212,6 +215,7 @@ impl State {
             message.extend(self.remove(turn));
         }
         self.sent_bytes += bytes;
+        self.messages += 1;
         message
     }
 }
@@ -272,6 +276,16 @@ impl FrameSender {
                 shrunk.await;
             }
         }
+    }
+
+    /// A number that changes whenever frames leave the queue; `None` if the link has ended.
+    pub(super) fn next_message(&self) -> Option<u64> {
+        let state = self.queue().state.lock();
+        (!state.is_closed).then_some(state.messages)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue().state.lock().frames.is_empty()
     }
 
     /// The size of the frames that were sent since the last call.

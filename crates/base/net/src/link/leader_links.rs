@@ -2,26 +2,30 @@
 //! followers (decision 021).
 //!
 //! A read names the replicas whose votes its caller checks. A node checks its own replica before it
-//! sends the read. If the leader is distant and needs more replicas for a majority, the caller asks
-//! them while the read is on its way. **The reply is used only if all of them still follow the
-//! leader.** Otherwise the read is repeated, and the leader asks its followers itself.
+//! sends the read. If the leader needs more replicas for a majority, the caller asks them while the
+//! read is on its way. **The reply is used only if all of them still follow the leader.** Otherwise
+//! the read is repeated, and the leader asks its followers itself.
+//!
+//! The reads of a group share these questions, but **only while none of them has been sent**. So
+//! each answer is given after its reads began.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::directory::SharedDirectory;
 use ranch_proto::schema::{Confirmation, Reply, Request, Vote, reply, request};
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
+use rustc_hash::FxHashMap;
 
+use super::active_connection::ActiveConnection;
 use super::{Flow, Lane, Link, Links, PendingReply};
 
-/// Round-trip time to a leader from which other replicas are asked. This costs messages for each
-/// read, whereas many reads share a round of the leader.
-const DISTANT: Duration = Duration::from_millis(5);
 /// Maximum wait for the answer of a replica, in addition to two round trips.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -31,12 +35,20 @@ pub struct LeaderLinks {
     directory: SharedDirectory,
     leaders: Arc<LeaderTable>,
     ranking: NodeRanking,
+    /// The latest round of each group, while a read waits for it.
+    rounds: Mutex<FxHashMap<GroupId, Weak<Round>>>,
 }
 
-/// The confirmation of a read, with the replicas that must be asked for it.
-struct Plan {
+/// The questions that confirm some reads of a group.
+struct Round {
+    leader: NodeId,
+    /// The votes that the callers of these reads have checked themselves.
+    checked: Option<Confirmation>,
+    /// The same, with the replicas that are asked.
     confirmation: Confirmation,
-    asked: Vec<(ReplicaId, Arc<Link>)>,
+    /// Where the questions are queued, and the first message that can carry each.
+    queues: Vec<(Arc<ActiveConnection>, u64)>,
+    all_follow: Shared<BoxFuture<'static, bool>>,
 }
 
 /// A replica that is asked whether it still follows a leader.
@@ -49,7 +61,8 @@ struct Question {
 impl LeaderLinks {
     #[must_use]
     pub fn new(links: Arc<Links>, directory: SharedDirectory, leaders: Arc<LeaderTable>) -> Self {
-        Self { links, directory, leaders, ranking: NodeRanking::default() }
+        let (ranking, rounds) = <_>::default();
+        Self { links, directory, leaders, ranking, rounds }
     }
 
     /// As [`Links::call`]. The confirmation of a read may name the caller's own replica, if the
@@ -60,107 +73,140 @@ impl LeaderLinks {
         request: Request,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reply, ShardError>> + Send {
-        match self.plan(node, &request) {
+        match self.round_for(node, &request) {
             None => self.links.call(node, request, deadline).left_future(),
-            Some(plan) => Box::pin(self.read(node, request, plan, deadline)).right_future(),
+            Some(round) => self.read(request, round, deadline).right_future(),
         }
     }
 
-    /// Chooses the nearest replicas that complete a majority. `None` if none should be asked.
+    /// Joins or begins a round. `None` if no replica should be asked.
+    fn round_for(&self, leader: NodeId, request: &Request) -> Option<Arc<Round>> {
+        let Some(request::Body::Read(read)) = &request.body else { return None };
+        // A read that has waited for changes would have no time left to be repeated.
+        if read.stale || request.relay || read.is_watch() {
+            return None;
+        }
+        let group = GroupId(request.group);
+        let latest = self.rounds.lock().get(&group).and_then(Weak::upgrade);
+        let is_alike = |round: &Round| round.leader == leader && round.checked == read.confirmation;
+        latest.filter(|round| is_alike(round) && round.is_unsent()).or_else(|| {
+            let round = Arc::new(self.begin_round(group, leader, read.confirmation.as_ref())?);
+            self.rounds.lock().insert(group, Arc::downgrade(&round));
+            Some(round)
+        })
+    }
+
+    /// Asks the nearest replicas that complete a majority.
     ///
     /// The directory and the table of leaders may be outdated. The leader then ignores the
     /// confirmation, because it compares its vote and its voters.
-    fn plan(&self, leader: NodeId, request: &Request) -> Option<Plan> {
-        let Some(request::Body::Read(read)) = &request.body else { return None };
-        // A read that has waited for changes would have no time left to be repeated.
-        if read.stale
-            || request.relay
-            || self.links.round_trip(leader)? < DISTANT
-            || matches!(Flow::of(request), Flow::Watch(_))
-        {
-            return None;
-        }
-        let (group, directory) = (GroupId(request.group), self.directory.read());
+    fn begin_round(
+        &self,
+        group: GroupId,
+        leader: NodeId,
+        checked: Option<&Confirmation>,
+    ) -> Option<Round> {
+        let directory = self.directory.read();
         let voters = &directory.shards.get(&group)?.replicas;
-        let checked = read.confirmation.as_ref().map_or(&[][..], |own| &own.replicas[..]);
-        let checked_voters = checked.iter().filter(|replica| voters.contains(replica)).count();
+        let own = checked.map_or(&[][..], |own| &own.replicas[..]);
+        let checked_voters = own.iter().filter(|replica| voters.contains(replica)).count();
         let missing = (voters.len() / 2).checked_sub(checked_voters).filter(|count| *count > 0)?;
-        let mut confirmation = read.confirmation.clone().or_else(|| {
+        let mut confirmation = checked.cloned().or_else(|| {
             let term = self.leaders.term_of(group, leader)?;
             let replica = directory.replica_of(group, leader)?.0;
             let leader = Some(Vote { term, replica, committed: true });
             Some(Confirmation { leader, replicas: Vec::new() })
         })?;
-        let others = voters.iter().map(|id| ReplicaId(*id)).filter(|id| id.node() != leader);
-        let asked = self.nearest(others, missing)?;
-        confirmation.replicas.extend(asked.iter().map(|(replica, _)| replica.0));
-        Some(Plan { confirmation, asked })
+        let (mut queues, mut questions) = (Vec::new(), Vec::new());
+        for (replica, link) in self.nearest(voters, leader, missing)? {
+            let connection = link.connection().ok()?;
+            queues.push((Arc::clone(&connection), connection.queue.next_message()?));
+            let body = Some(request::Body::StillFollows(confirmation.leader.unwrap_or_default()));
+            let request = Request { group: group.0, target: replica.0, body, ..Request::default() };
+            let answer = connection.send(Flow::of(&request), request);
+            let timeout = ANSWER_TIMEOUT + link.round_trip().unwrap_or_default() * 2;
+            let deadline = Instant::now() + timeout;
+            questions.push(Question { node: replica.node(), answer, deadline });
+            confirmation.replicas.push(replica.0);
+        }
+        let all_follow = all_follow(questions, self.ranking.clone()).boxed().shared();
+        Some(Round { leader, checked: checked.cloned(), confirmation, queues, all_follow })
     }
 
-    /// The nearest `count` of these replicas on other nodes, if as many are likely to answer.
+    /// The nearest `count` followers on other nodes, if as many are likely to answer. Among equals,
+    /// it prefers those that are about to get a message anyway, and then those after the leader.
     fn nearest(
         &self,
-        replicas: impl Iterator<Item = ReplicaId>,
+        voters: &[u64],
+        leader: NodeId,
         count: usize,
-    ) -> Option<Vec<(ReplicaId, Arc<Link>)>> {
+    ) -> Option<impl Iterator<Item = (ReplicaId, Arc<Link>)>> {
         let ranked = |replica: ReplicaId| {
-            let link = self.links.get(replica.node(), Lane::Data)?;
-            let rank = self.ranking.rank(replica.node(), self.links.round_trip(replica.node()));
-            (link.is_connected() && !rank.is_avoided()).then_some((rank, (replica, link)))
+            let node = replica.node();
+            let link = self.links.get(node, Lane::Data)?;
+            let queue = &link.connection().ok()?.queue;
+            let rank = self.ranking.rank(node, self.links.round_trip(node));
+            let order = (rank, queue.is_empty(), node.0.wrapping_sub(leader.0));
+            let is_usable = !rank.is_avoided() && queue.has_room(Flow::LINK);
+            is_usable.then_some((order, (replica, link)))
         };
-        let own = NodeId(self.links.options().node);
+        let excluded = [leader, NodeId(self.links.options().node)];
+        let others = voters.iter().map(|id| ReplicaId(*id));
         let mut usable: Vec<_> =
-            replicas.filter(|id| id.node() != own).filter_map(ranked).collect();
-        usable.sort_by_key(|(rank, _)| *rank);
-        (usable.len() >= count).then(|| usable.into_iter().take(count).map(|(_, it)| it).collect())
+            others.filter(|id| !excluded.contains(&id.node())).filter_map(ranked).collect();
+        usable.sort_by_key(|(order, _)| *order);
+        (usable.len() >= count).then(|| usable.into_iter().take(count).map(|(_, it)| it))
     }
 
     async fn read(
         &self,
-        leader: NodeId,
         request: Request,
-        Plan { confirmation, asked }: Plan,
+        round: Arc<Round>,
         deadline: Instant,
     ) -> Result<Reply, ShardError> {
-        let vote = confirmation.leader.unwrap_or_default();
-        let questions: Vec<_> =
-            asked.iter().map(|(replica, link)| ask(link, request.group, *replica, vote)).collect();
-        let confirmed = with_confirmation(request.clone(), Some(confirmation));
-        let reply = self.links.call(leader, confirmed, deadline).await;
+        let confirmed = with_confirmation(request.clone(), Some(round.confirmation.clone()));
+        let reply = self.links.call(round.leader, confirmed, deadline).await;
         // `Invalid` can depend on the rows, like a result. All other refusals are temporary.
         let shows_rows = matches!(reply, Ok(_) | Err(ShardError::Invalid { .. }));
-        if !shows_rows || self.all_follow(questions, deadline).await {
+        if !shows_rows || round.all_follow().await {
             return reply;
         }
         host::reached("a read is repeated without its confirmation");
         let repeated = with_confirmation(Request { record_call: None, ..request }, None);
-        self.links.call(leader, repeated, deadline).await.map_err(|error| match error {
+        let reply = Box::pin(self.links.call(round.leader, repeated, deadline)).await;
+        reply.map_err(|error| match error {
             ShardError::Invalid { .. } | ShardError::Overloaded { .. } => error,
             // The leader has counted the call. After this error, the router does not send it again.
             _ => ShardError::Unknown { detail: error.to_string() },
         })
     }
+}
 
-    async fn all_follow(&self, questions: Vec<Question>, deadline: Instant) -> bool {
-        for question in questions {
-            let until = deadline.min(question.deadline);
-            let answer = async { question.answer?.await };
-            let answer = tokio::time::timeout_at(until.into(), answer).await;
-            if !matches!(answer, Ok(Ok(Reply { body: Some(reply::Body::StillFollows(true)) }))) {
-                self.ranking.avoid(question.node);
-                return false;
-            }
+impl Round {
+    fn is_unsent(&self) -> bool {
+        self.queues
+            .iter()
+            .all(|(connection, first)| connection.queue.next_message() == Some(*first))
+    }
+
+    async fn all_follow(&self) -> bool {
+        match self.all_follow.peek() {
+            Some(known) => *known,
+            None => self.all_follow.clone().await,
         }
-        true
     }
 }
 
-/// Sends the question at once.
-fn ask(link: &Link, group: u32, replica: ReplicaId, leader: Vote) -> Question {
-    let body = Some(request::Body::StillFollows(leader));
-    let answer = link.send(Request { group, target: replica.0, body, ..Request::default() });
-    let timeout = ANSWER_TIMEOUT + link.round_trip().unwrap_or_default() * 2;
-    Question { node: replica.node(), answer, deadline: Instant::now() + timeout }
+async fn all_follow(questions: Vec<Question>, ranking: NodeRanking) -> bool {
+    for question in questions {
+        let answer = async { question.answer?.await };
+        let answer = tokio::time::timeout_at(question.deadline.into(), answer).await;
+        if !matches!(answer, Ok(Ok(Reply { body: Some(reply::Body::StillFollows(true)) }))) {
+            ranking.avoid(question.node);
+            return false;
+        }
+    }
+    true
 }
 
 fn with_confirmation(mut request: Request, confirmation: Option<Confirmation>) -> Request {
