@@ -1,39 +1,43 @@
-"""Compare the rates of two binaries closely enough to show a change of 5 %.
+"""Compare the rates and CPU times of builds closely enough to show a change of 3 %.
 
-The speed of a shared machine changes within seconds. So both clusters keep their load generator
-for the whole measurement, and the generators take turns of a tenth of a second. The layout of
-tenants and files also varies, so each round has new clusters. The table has the median and range
-of the rate of RANCH divided by that of the baseline, and likewise of the processor time that
-a request takes in all servers, and in the router alone. Fails if a router responds with an error,
-or if a generator ends early.
+The speed of a shared machine changes within seconds. So all clusters keep their load generator for
+a whole round, and the generators take turns of a fifth of a second. The layout of tenants and files
+also varies, so each round has new clusters. Each request goes to a random tenant.
 
-Those pauses hide compactions and latencies, which `writes` measures.
+The table divides the figures of RANCH by those of each baseline: the rate, and the CPU time that a
+request takes in all servers and in the router alone. A cell has the geometric mean of the rounds,
+and its 95 % confidence interval. It is bold if that interval excludes 1.
 
-All clusters run under `ranch up`, with its stand-alone router.
+Compactions count towards the CPU time of their cluster, but may slow another cluster's turn. So
+`writes --sustained` measures the rate that includes them, and the latencies.
+
+All clusters run under `ranch up`, with its stand-alone router. Fails if a router responds with an
+error, or if a generator ends early.
 """
 
+import json
 import signal
 import subprocess
 import time
-from argparse import ArgumentParser
+from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from itertools import product
+from itertools import count, product
 from operator import sub, truediv
 from typing import Any, NamedTuple
 
-from .support.bench import add_load_arguments, answered, workload
-from .support.cluster import BINARY, Ranch, start_ranch
-from .support.common import add_baseline, row, spread, table
+from .support.bench import add_modes, answered
+from .support.cluster import Ranch, builds, start_ranch
+from .support.common import add_baselines, add_count, add_counts, row, table
+from .support.confidence import ratio_with_interval
 from .support.processes import processor_seconds, undisturbed
+from .support.systems import Load, start_generator
 
-TURN_S = 0.1
+TURN_S = 0.2
 # Time in which a cluster completes the requests of its last turn.
-PAUSE_S = 0.06
-# Scrolls of each tenant.
-KEYS = 100
-# A mode, and a number of clients.
-Case = tuple[str, int]
+PAUSE_S = 0.04
+# Enough that each shard gets about the same share of the requests.
+TENANTS = 30
 
 
 class Result(NamedTuple):
@@ -48,74 +52,93 @@ class Result(NamedTuple):
         return Result(*map(truediv, self, other))
 
 
-def counters(ranch: Ranch, mode: str) -> tuple[int, float, float]:
-    """Read a cluster's responses so far, its processor time, and its router's."""
-    return answered(ranch, mode), ranch.processor_seconds(), processor_seconds(ranch.router_pids())
+def processor_times(ranch: Ranch) -> tuple[float, float]:
+    """Read the processor time of a cluster, and of its router."""
+    return ranch.processor_seconds(), processor_seconds(ranch.router_pids())
 
 
 @contextmanager
-def paused_load(ranch: Ranch, mode: str, clients: int) -> Iterator[subprocess.Popen[bytes]]:
-    """Start `ranch bench`, and pause it after its first second."""
-    words = f"bench --json {workload(mode, clients, KEYS)} --seconds 3600 --interval 1"
-    # Both clusters get the same generator.
-    with ranch.start(words, binary=BINARY) as load:
-        if not load.stdout or not load.stdout.readline():
-            raise RuntimeError("ranch bench has failed")
-        load.send_signal(signal.SIGSTOP)
+def paused_load(ranch: Ranch, load: Load) -> Iterator[subprocess.Popen[bytes]]:
+    """Start `ranch bench`, and pause it after it has sent a request for each scroll."""
+    options = "--warmup-seconds 0 --seconds 3600 --interval 1"
+    with start_generator(load, options, ranch.environment()) as bench:
+        missing = load.keys * load.tenants
+        for line in bench.stdout or []:
+            missing -= sum(it["count"] for it in json.loads(line)["operations"].values())
+            if missing <= 0:
+                break
+        bench.send_signal(signal.SIGSTOP)
         time.sleep(PAUSE_S)
-        yield load
-        if load.poll() is not None:
-            raise RuntimeError("ranch bench has ended early")
+        yield bench
+        if bench.poll() is not None:
+            raise RuntimeError("`ranch bench` has ended early")
 
 
-def measure(ranches: list[Ranch], mode: str, clients: int, seconds: int) -> list[Result]:
+def take_turn(bench: subprocess.Popen[bytes]) -> float:
+    """Let a generator run, and return its seconds."""
+    began = time.monotonic()
+    bench.send_signal(signal.SIGCONT)
+    time.sleep(TURN_S)
+    bench.send_signal(signal.SIGSTOP)
+    took = time.monotonic() - began
+    time.sleep(PAUSE_S)
+    return took
+
+
+def measure(ranches: dict[str, Ranch], load: Load) -> dict[str, Result]:
     """Measure the requests per second of each cluster, and its processor time for each."""
     with ExitStack() as stack:
-        loads = [stack.enter_context(paused_load(ranch, mode, clients)) for ranch in ranches]
-        before = [counters(ranch, mode) for ranch in ranches]
-        running_s = [0.0 for _ in ranches]
-        while min(running_s) < seconds:
-            for number, load in enumerate(loads):
-                began = time.monotonic()
-                load.send_signal(signal.SIGCONT)
-                time.sleep(TURN_S)
-                load.send_signal(signal.SIGSTOP)
-                running_s[number] += time.monotonic() - began
-                time.sleep(PAUSE_S)
-        results = []
-        for ranch, earlier, took in zip(ranches, before, running_s, strict=True):
-            requests, used_s, router_s = map(sub, counters(ranch, mode), earlier)
-            results.append(Result(requests / took, used_s / requests, router_s / requests))
+        benches = {
+            name: stack.enter_context(paused_load(it, load)) for name, it in ranches.items()
+        }
+        requests = {name: answered(it, load.mode) for name, it in ranches.items()}
+        before = {name: processor_times(it) for name, it in ranches.items()}
+        running_s = dict.fromkeys(ranches, 0.0)
+        for number in count():
+            for name in list(benches)[:: -1 if number % 2 else 1]:
+                running_s[name] += take_turn(benches[name])
+            if min(running_s.values()) >= load.seconds:
+                break
+        used = {name: map(sub, processor_times(it), before[name]) for name, it in ranches.items()}
+        results = {}
+        for name, ranch in ranches.items():
+            done, (all_s, router_s) = answered(ranch, load.mode) - requests[name], used[name]
+            results[name] = Result(done / running_s[name], all_s / done, router_s / done)
         return results
 
 
-def interleaved(
-    baseline: str, cases: list[Case], rounds: int, seconds: int
-) -> dict[Case, list[Result]]:
-    """Measure the ratios of clusters that take short turns."""
-    ratios: dict[Case, list[Result]] = {case: [] for case in cases}
-    for _ in range(rounds):
-        with (
-            start_ranch(log_level="info") as ours,
-            start_ranch(binary=baseline, log_level="info") as theirs,
-            undisturbed(ours.pids() + theirs.pids()),
-        ):
-            for (mode, count), each in ratios.items():
-                new, old = measure([ours, theirs], mode, count, seconds)
-                each.append(new.divided_by(old))
-    return ratios
+def one_round(binaries: list[tuple[str, str]], loads: list[Load]) -> list[dict[str, Result]]:
+    """Measure each load on the same new clusters."""
+    with ExitStack() as stack:
+        ranches = {
+            name: stack.enter_context(start_ranch(binary=binary, log_level="info"))
+            for name, binary in binaries
+        }
+        stack.enter_context(undisturbed([pid for it in ranches.values() for pid in it.pids()]))
+        return [measure(ranches, load) for load in loads]
 
 
 def add_arguments(parser: ArgumentParser) -> None:
     """Add the options."""
-    add_baseline(parser, required=True)
-    add_load_arguments(parser, seconds=3)
+    add_baselines(parser, required=True)
+    add_count(parser, "--rounds", 6, "repetitions")
+    add_count(parser, "--seconds", 4, "time of each build in a round")
+    add_counts(parser, "--clients", [64], "numbers of clients")
+    add_count(parser, "--keys", 100, "scrolls of each tenant")
+    add_modes(parser, ["read", "write"])
 
 
-def main(clients: list[int], modes: list[str], **options: Any) -> None:
-    """Print the ratio for each mode and number of clients."""
-    ratios = interleaved(cases=list(product(modes, clients)), **options)
-    headings = (f"{it}, Ranch / baseline" for it in ("rate", "CPU time", "router's CPU time"))
-    table("", "clients", *headings)
-    for (mode, count), each in ratios.items():
-        row(f"{mode}s", count, *map(spread, zip(*each, strict=True)))
+def main(**given: Any) -> None:
+    """Print the ratios for each mode, number of clients and baseline."""
+    options = Namespace(**given)
+    shape = TENANTS, options.keys, options.seconds, "router", "ascii"
+    cases = product(options.modes, options.clients)
+    loads = [Load(mode, clients, *shape, switches=True) for mode, clients in cases]
+    binaries = list(builds(options.baselines).items())
+    rounds = [one_round(binaries[:: -1 if it % 2 else 1], loads) for it in range(options.rounds)]
+    table("", "clients", "Ranch divided by", "rate", "CPU time", "router's CPU time")
+    for load, *results in zip(loads, *rounds, strict=True):
+        for name, _ in binaries[1:]:
+            ratios = (it["Ranch"].divided_by(it[name]) for it in results)
+            cells = map(ratio_with_interval, zip(*ratios, strict=True))
+            row(f"{load.mode}s", load.clients, name, *cells)

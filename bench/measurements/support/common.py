@@ -53,7 +53,7 @@ def add_baseline(parser: ArgumentParser, *, required: bool = False) -> None:
     )
 
 
-def add_baselines(parser: ArgumentParser) -> None:
+def add_baselines(parser: ArgumentParser, *, required: bool = False) -> None:
     """Add the option for any number of further binaries."""
     parser.add_argument(
         "--baseline",
@@ -61,6 +61,7 @@ def add_baselines(parser: ArgumentParser) -> None:
         metavar="BINARY",
         action="append",
         default=[],
+        required=required,
         dest="baselines",
         help="another build of Ranch to compare with, or a script that execs one; can be repeated",
     )
