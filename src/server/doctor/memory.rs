@@ -109,14 +109,14 @@ mod tests {
 
     fn level(memory: &Memory, nodes: usize) -> Level {
         let mut config = Config::default();
-        config.limits.memory_mb = 512;
+        config.limits.memory_mb = 544;
         judge(memory, &config, nodes).level
     }
 
     #[test]
     fn memory_of_running_nodes_counts_as_available() {
-        // One node needs at least 480 MiB.
-        let memory = Memory { available: Some(480 << 20), ..Memory::default() };
+        // One node needs at least 512 MiB.
+        let memory = Memory { available: Some(512 << 20), ..Memory::default() };
         assert_eq!(level(&memory, 1), Level::Warning);
         assert_eq!(level(&memory, 2), Level::Problem);
         let running = Memory { occupied: 256 << 20, ..memory };

@@ -21,6 +21,8 @@ const EMBEDDED_ROUTER_DIVISOR: u64 = 4;
 
 /// Memory of a node for its code and the newest entries of its log, in bytes.
 const NODE_BASE_BYTES: u64 = 32 << 20;
+/// Minimum memory for request ids, in bytes. A shard's replica needs up to 8 MiB.
+const REQUEST_IDS_BYTES_MIN: u64 = 32 << 20;
 /// Minimum memory of a node for the requests and replies on its links, in bytes.
 const LINKS_BYTES_MIN: u64 = 32 << 20;
 /// Size of the largest batch, in bytes.
@@ -72,7 +74,8 @@ impl NodeMemory {
         Self::new(config, node_bytes(&config.limits, has_router), processors)
     }
 
-    /// Divides `limit` bytes. Search indexes get up to half of the memory beyond `needed_bytes`.
+    /// Divides `limit` bytes. Search indexes get up to half of the memory beyond `needed_bytes`,
+    /// and request ids a sixteenth, which is enough for another replica with every 128 MiB.
     /// The block cache and the write buffers each grow by a sixteenth of what is left. Of the
     /// remainder, a quarter is for commands, half is for bulk work, and an eighth for links. The
     /// rest is a margin for the allocator.
@@ -88,6 +91,7 @@ impl NodeMemory {
         let large_command = config.limits.scroll_max_bytes.max(BATCH_BYTES) * 5 / 2;
         let embeddings = if config.embeddings.url.is_some() { EMBEDDINGS_BYTES } else { 0 };
         let needed_bytes = NODE_BASE_BYTES
+            + REQUEST_IDS_BYTES_MIN
             + LINKS_BYTES_MIN
             + embeddings
             + caches
@@ -97,7 +101,7 @@ impl NodeMemory {
         let spare = limit.saturating_sub(needed_bytes);
         let wanted = configured.unwrap_or((limit / 4).clamp(INDEX_BYTES_MIN, INDEX_BYTES_MAX));
         let search_index_bytes = wanted.min(index_min + spare / 2);
-        let spare = spare - (search_index_bytes - index_min);
+        let spare = spare - (search_index_bytes - index_min) - spare / 16;
         let growth = |setting: Option<u64>, max: u64| {
             if setting.is_some() { 0 } else { (spare / 16).min(max - CACHE_BYTES_MIN) }
         };
@@ -187,8 +191,8 @@ mod tests {
     fn the_parts_of_a_node_fit_into_its_limit_on_any_machine() {
         let config = Config::default();
         let needed = NodeMemory::new(&config, 0, 1).needed_bytes;
-        assert_eq!(needed, 480 << 20);
-        for (limit, processors, busy) in [(512 << 20, 64, 2), (1 << 30, 64, 5), (8 << 30, 16, 16)] {
+        assert_eq!(needed, 512 << 20);
+        for (limit, processors, busy) in [(512 << 20, 64, 2), (1 << 30, 64, 4), (8 << 30, 16, 16)] {
             let node = NodeMemory::new(&config, limit, processors);
             assert_eq!(node.processors, busy);
             let added = (u64::from(node.processors) - PROCESSORS_MIN) * PROCESSOR_BYTES;
@@ -196,6 +200,7 @@ mod tests {
             let added = added + node.search_index_bytes - INDEX_BYTES_MIN;
             let added = added + node.block_cache_bytes - CACHE_BYTES_MIN;
             let added = added + (node.busy_write_buffer_bytes - node.write_buffer_bytes) * 3;
+            let added = added + limit / (128 << 20) * (8 << 20) - REQUEST_IDS_BYTES_MIN;
             assert!(needed + added + node.commands_bytes - COMMANDS_BYTES_MIN <= limit);
         }
     }
@@ -207,7 +212,7 @@ mod tests {
                 .map(|mb: u64| NodeMemory::new(config, mb << 20, 2).search_index_bytes >> 20)
         };
         let mut config = Config::default();
-        assert_eq!(index_mb(&config), [64, 80, 192, 256, 1_024]);
+        assert_eq!(index_mb(&config), [64, 64, 192, 256, 1_024]);
         config.storage.search_index_mb = Some(0);
         assert_eq!(index_mb(&config), [0; 5]);
     }
@@ -221,7 +226,7 @@ mod tests {
             })
         };
         let mut config = Config::default();
-        assert_eq!(sizes_mb(&config), [(32, 16), (33, 16), (102, 48), (1_024, 48)]);
+        assert_eq!(sizes_mb(&config), [(32, 16), (32, 16), (94, 47), (1_024, 48)]);
         (config.storage.block_cache_mb, config.storage.write_buffer_mb) = (Some(8), Some(600));
         assert_eq!(sizes_mb(&config), [(8, 300); 4]);
     }

@@ -90,8 +90,8 @@ impl MetaMachine {
         let Some(id) = RequestId::from_slice(&command.request_id) else {
             return Ok(refused(Refusal::invalid(Code::NoRequestId(()))));
         };
-        if let Some(first) = self.dedup.find(&id) {
-            return Ok(first.clone());
+        if let Some(first) = self.dedup.find(&id)? {
+            return Ok(first);
         }
         let result = match command.idempotency {
             Some(request) => {
@@ -169,6 +169,7 @@ impl Machine for MetaMachine {
     }
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.dedup.finish_batch();
         self.first_results.finish_batch(batch)
     }
 

@@ -340,7 +340,7 @@ impl ShardMachine {
         if self.jobs.holds(command) {
             return Ok(Some(postponed()));
         }
-        if let Some(result) = self.intercept_for_move(command, time) {
+        if let Some(result) = self.intercept_for_move(command, time)? {
             return Ok(Some(result));
         }
         let repeats = command.kind.rules().repeats;
@@ -351,7 +351,7 @@ impl ShardMachine {
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
         if repeats == Repeats::Once
             && command.retry.sent_after.is_some_and(forgotten)
-            && self.dedup.find(&id).is_none()
+            && self.dedup.find(&id)?.is_none()
         {
             // Checked before the staged parts are taken: the router may need them to resend the
             // command with a new request id.
@@ -417,8 +417,8 @@ impl ShardMachine {
         time: EntryTime,
         batch: &mut ApplyBatch,
     ) -> Result<CommandResult, StateError> {
-        if let Some(outcome) = self.dedup.find(&id) {
-            return Ok(repeated_answer_without_texts(outcome));
+        if let Some(outcome) = self.dedup.find(&id)? {
+            return Ok(repeated_answer_without_texts(&outcome));
         }
         let result = self.executor.add_parts(command, add, time.stamp_ms, batch)?;
         if command.retry.sent_after.is_some() {
@@ -443,7 +443,7 @@ impl ShardMachine {
             return staged_texts::commit(self, command, id, commit, time, batch);
         }
         let Some(parts) = self.staging.assemble(&command.tenant, commit, batch)? else {
-            return Ok(answer_without_parts(&self.dedup, command));
+            return answer_without_parts(&self.dedup, command);
         };
         let result = match assembled(command, parts) {
             Some(whole) => self.run(&whole, id, time, batch)?,
@@ -480,9 +480,9 @@ impl ShardMachine {
         if !self.executor.prepare(command, batch)? {
             return Ok(postponed());
         }
-        if let Some(outcome) = self.dedup.find(&id) {
+        if let Some(outcome) = self.dedup.find(&id)? {
             host::reached("a known request id gets its first result");
-            return repeat_answer(&mut self.executor, command, outcome);
+            return repeat_answer(&mut self.executor, command, &outcome);
         }
         let result = match &command.retry.idempotency {
             Some(_) => self.run_with_key(command, time, batch)?,
@@ -744,9 +744,16 @@ fn assembled(command: &Command, encoded: Bytes) -> Option<Command> {
 
 /// Answers a commit whose parts are missing. The read operations were in those parts, so a repeated
 /// result has no texts.
-pub(crate) fn answer_without_parts(dedup: &DedupWindow, command: &Command) -> CommandResult {
-    let first = dedup_id(command).and_then(|id| dedup.find(&id));
-    first.map_or_else(|| single_status(OpStatus::OpNotStaged), repeated_answer_without_texts)
+pub(crate) fn answer_without_parts(
+    dedup: &DedupWindow,
+    command: &Command,
+) -> Result<CommandResult, StateError> {
+    if let Some(id) = dedup_id(command)
+        && let Some(first) = dedup.find(&id)?
+    {
+        return Ok(repeated_answer_without_texts(&first));
+    }
+    Ok(single_status(OpStatus::OpNotStaged))
 }
 
 fn has_changed_something(command: &Command, results: &[OpResult], format: Format) -> bool {

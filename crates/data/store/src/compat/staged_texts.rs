@@ -27,7 +27,7 @@ pub(crate) fn commit(
 ) -> Result<CommandResult, StateError> {
     let text = text(&shard.staging, &command.tenant, commit)?;
     let Some((text, write)) = text.zip(commit.write.clone()) else {
-        return Ok(answer_without_parts(&shard.dedup, command));
+        return answer_without_parts(&shard.dedup, command);
     };
     let op = Op { kind: Kind::Write.into(), text: text.start.clone(), restored: None, ..write };
     let whole = command.with_kind(CommandKind::ops(vec![op], false));

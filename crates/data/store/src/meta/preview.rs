@@ -48,10 +48,10 @@ impl MetaPreview {
         let (mut ended, mut unwritten) = (Vec::new(), ApplyBatch::default());
         self.first_results.begin_entry(id.index, entry.stamp_ms, &mut unwritten)?;
         for command in entry.commands {
-            let request_id = RequestId::from_slice(&command.request_id);
-            let Some(request_id) = request_id.filter(|it| self.dedup.find(it).is_none()) else {
+            let Some(request_id) = RequestId::from_slice(&command.request_id) else { continue };
+            if self.dedup.find(&request_id)?.is_some() {
                 continue;
-            };
+            }
             let first = command.idempotency.as_ref().map(|it| self.first_results.find(it));
             let first = first.transpose()?.flatten();
             if first.as_ref().is_none_or(|first| first.overtaken.is_none()) {

@@ -1,14 +1,16 @@
 //! The window of request ids: a command whose id is in it gets its first answer again and is not
 //! applied.
 //!
-//! Entries leave the window one by one, depending on their stamps and on the memory that the window
-//! takes, so all replicas have the same window.
+//! Entries leave the window one by one, depending on their stamps and on the window's size, so all
+//! replicas have the same window, whatever memory their nodes have.
 //!
 //! No window is long enough for every retry, so the window also records the last entry that it has
 //! forgotten. A command names an entry that had been applied before the router first sent it
 //! (`Retry::sent_after`), so all copies of the command are applied by later entries. If one of
 //! these entries may be forgotten, the command is refused. So a command applies at most once,
 //! however late its copies arrive, and clocks only decide how long it can be retried.
+
+use std::sync::Arc;
 
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::limit::Limit;
@@ -26,8 +28,9 @@ use crate::shard::outcome::Outcome;
 pub const DEDUP_WINDOW_MS: u64 = 60_000;
 /// Maximum operations whose outcomes a shard remembers below cluster version 3.
 pub const DEDUP_OPS_MAX: usize = 100_000;
-/// Maximum memory of a shard's request ids and outcomes, in bytes: enough for a minute of 5,000
-/// writes a second, or for 200 of the largest batches.
+/// Maximum size of a shard's request ids and outcomes, in bytes: enough for a minute of 5,000
+/// writes a second, or for 200 of the largest batches. They then occupy less than 8 MiB of memory,
+/// which a node's budget relies on (`ranch_config::memory`).
 const DEDUP_BYTES_MAX: usize = 32 << 20;
 /// Minimum operations to remember, however old they are. After a clock has jumped ahead, current
 /// retries still find their first answers.
@@ -50,7 +53,7 @@ pub(crate) struct DedupWindow {
 
 impl DedupWindow {
     /// Reads the window from its rows.
-    pub(super) fn load(store: &StateStore, group: GroupId) -> Result<Self, StateError> {
+    pub(super) fn load(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
         let row = store.get(&keys::dedup(group, SPARE_INDEX))?;
         let forgotten =
             row.map(|it| decode_forgotten(&it).ok_or(StateError::Row { what: "dedup" }));
@@ -66,7 +69,7 @@ impl DedupWindow {
     }
 
     /// The first outcome of a command, if it is in the window.
-    pub(super) fn find(&self, id: &RequestId) -> Option<&Outcome> {
+    pub(super) fn find(&self, id: &RequestId) -> Result<Option<Outcome>, StateError> {
         self.ids.find(id)
     }
 
@@ -80,7 +83,7 @@ impl DedupWindow {
     pub(super) fn begin_refusing(&mut self, index: u64, format: Format) {
         if self.forgotten.is_none() {
             // A window that has forgotten an entry keeps at least this many operations.
-            let first = self.ids.entries().front().filter(|_| self.ids.size().ops >= OPS_MIN);
+            let first = self.ids.entries().oldest().filter(|_| self.ids.size().ops >= OPS_MIN);
             self.forgotten = format.counts_as_forgotten(index, first.map_or(0, |it| it.index));
             self.forgotten_changed = self.forgotten.is_some();
         }
@@ -98,7 +101,7 @@ impl DedupWindow {
         let bytes_max = Limit::RequestIdBytes.of(DEDUP_BYTES_MAX);
         let is_short = format.limits_cleanups();
         let mut ids_left = if is_short { FORGOTTEN_IDS_MAX } else { usize::MAX };
-        while let Some(first) = self.ids.entries().front() {
+        while let Some(first) = self.ids.entries().oldest() {
             let Size { ops, bytes } = self.ids.size();
             let old = ids_left > 0 && first.stamp_ms.saturating_add(DEDUP_WINDOW_MS) < stamp_ms;
             let spare = ops - first.size.ops >= OPS_MIN;
@@ -115,7 +118,7 @@ impl DedupWindow {
                 *forgotten = first.index.max(*forgotten);
                 self.forgotten_changed = true;
             }
-            ids_left = ids_left.saturating_sub(first.ids.len());
+            ids_left = ids_left.saturating_sub(first.ids);
             self.ids.forget_oldest(batch);
         }
     }
@@ -127,6 +130,7 @@ impl Component for DedupWindow {
     fn forget_tenant(&mut self, _tenant: &str) {}
 
     fn finish_batch(&mut self, batch: &mut ApplyBatch) -> Result<(), StateError> {
+        self.ids.finish_batch();
         if let (true, Some(index)) = (std::mem::take(&mut self.forgotten_changed), self.forgotten) {
             batch.put(keys::dedup(self.group, SPARE_INDEX), encode_forgotten(index));
         }
@@ -168,7 +172,7 @@ mod tests {
             (kept.ids.size(), kept.ids.entries())
         );
         for id in (0..1_000_u128).map(|index| RequestId(index.to_be_bytes())) {
-            assert_eq!(loaded.find(&id), kept.find(&id));
+            assert_eq!(loaded.find(&id).unwrap(), kept.find(&id).unwrap());
         }
     }
 
@@ -216,6 +220,27 @@ mod tests {
         let loaded = DedupWindow::load(&store, GROUP).unwrap();
         assert_eq!(loaded.forgotten, Some(5));
         assert_same(&loaded, &window);
+    }
+
+    /// R14: the most memory is needed if each entry has one command.
+    #[test]
+    fn a_full_window_fits_into_the_memory_that_a_node_reserves_for_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = StateStore::open(dir.path(), StateOptions::default()).unwrap();
+        let (mut window, format) =
+            (DedupWindow::load(&store, GROUP).unwrap(), Format::of_version(3));
+        window.begin_refusing(1, format);
+        for round in 0..800_u64 {
+            let mut batch = ApplyBatch::default();
+            for index in round * 1_000 + 1..=(round + 1) * 1_000 {
+                let id = RequestId(u128::from(index).to_be_bytes());
+                window.remember(id, Outcome::of(&[OpResult::default()]));
+                window.end_entry(index, format, index / 10, &mut batch);
+            }
+            window.finish_batch(&mut batch).unwrap();
+        }
+        assert!(window.ids.entries().len() > 349_000, "the window is not full");
+        assert!(window.ids.memory_bytes() < 7 << 20, "{} bytes", window.ids.memory_bytes());
     }
 
     /// R7: commands in flight can be retried while the cluster version rises.

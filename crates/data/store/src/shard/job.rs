@@ -92,20 +92,21 @@ impl JobHandler<'_> {
             CommandKind::Commit(commit) if self.staging.hand_over(tenant, commit, batch) => {
                 (commit.upload.clone(), commit.length, Vec::new())
             }
-            CommandKind::Commit(_) => return Ok(answer_without_parts(self.dedup, command)),
+            CommandKind::Commit(_) => return answer_without_parts(self.dedup, command),
             _ => {
                 let encoded = command.encode_to_vec();
                 (Bytes::copy_from_slice(&id.0), encoded.len() as u64, encoded)
             }
         };
 
+        let first = self.dedup.find(&id)?;
         let mut job = Job {
             id: time.index,
             command: Some(without_names(command)),
             upload,
             length,
             age_ms: time.age_ms,
-            is_repeated: self.dedup.find(&id).is_some(),
+            is_repeated: first.is_some(),
             phase: phase.into(),
             ..Job::default()
         };
@@ -124,7 +125,7 @@ impl JobHandler<'_> {
         }
         rows.put_command(&encoded, batch);
         rows.put_cursor(&JobCursor { stored, ..JobCursor::default() }.encode_to_vec(), batch);
-        if let Some(first) = self.dedup.find(&id) {
+        if let Some(first) = &first {
             rows.add_outcome(first, batch);
         }
         self.jobs.set(tenant, OpenJob::new(job, spans), batch);

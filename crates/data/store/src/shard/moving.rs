@@ -30,13 +30,13 @@ impl ShardMachine {
         command: &Command,
 
         time: EntryTime,
-    ) -> Option<CommandResult> {
+    ) -> Result<Option<CommandResult>, StateError> {
         match command.kind {
             CommandKind::Calls(_) | CommandKind::SkipRevisions | CommandKind::JobStep(_) => {
-                return None;
+                return Ok(None);
             }
-            _ if self.fences.is_changing(&command.tenant) => return Some(postponed()),
-            CommandKind::MoveStep(_) => return None,
+            _ if self.fences.is_changing(&command.tenant) => return Ok(Some(postponed())),
+            CommandKind::MoveStep(_) => return Ok(None),
             _ => {}
         }
         let fence = self.fences.get(&command.tenant);
@@ -45,26 +45,32 @@ impl ShardMachine {
         // shard has.
         let tenure = command.tenure.generation.map_or(u64::MAX, |_| tenure_of(command));
         let is_final = match fence.check(tenure) {
-            _ if matches!(command.kind, CommandKind::Purge) => return None,
+            _ if matches!(command.kind, CommandKind::Purge) => return Ok(None),
             _ if command.tenure.superseded => true,
-            Ok(()) => return None,
+            Ok(()) => return Ok(None),
             Err(error) => error == ShardError::Moving { is_final: true },
         };
         host::reached("a command meets the fence of a move");
-        Some(if is_final {
-            self.answer_after_move(command, time)
+        Ok(Some(if is_final {
+            self.answer_after_move(command, time)?
         } else {
             single_status(OpStatus::OpHeld)
-        })
+        }))
     }
 
     /// Tells the router whether this shard has applied a command before its tenant left.
-    fn answer_after_move(&self, command: &Command, time: EntryTime) -> CommandResult {
+    fn answer_after_move(
+        &self,
+        command: &Command,
+        time: EntryTime,
+    ) -> Result<CommandResult, StateError> {
         // The progress of an operation on many scrolls has moved with the tenant, so its steps can
         // be sent again.
         let id = dedup_id(command).filter(|_| command.range_op().is_none());
-        if let Some(first) = id.and_then(|id| self.dedup.find(&id)) {
-            let mut repeated = repeated_answer_without_texts(first);
+        if let Some(id) = id
+            && let Some(first) = self.dedup.find(&id)?
+        {
+            let mut repeated = repeated_answer_without_texts(&first);
             for (op, result) in command.ops().iter().zip(&mut repeated.results) {
                 // The text has moved to another shard with the tenant.
                 if op.kind() == op::Kind::Read && result.status == OK && result.revision != 0 {
@@ -72,11 +78,11 @@ impl ShardMachine {
                 }
             }
             host::reached("a retry gets its first result after its tenant has moved");
-            return repeated;
+            return Ok(repeated);
         }
         let forgotten = |after| self.dedup.may_have_forgotten(after, time.index);
         let is_too_old = command.retry.sent_after.is_some_and(forgotten);
-        single_status(if is_too_old { OpStatus::OpTooOld } else { OpStatus::OpMoved })
+        Ok(single_status(if is_too_old { OpStatus::OpTooOld } else { OpStatus::OpMoved }))
     }
 
     pub(super) fn apply_step(

@@ -24,7 +24,7 @@ pub(crate) enum Outcome {
     Many(Box<[OpOutcome]>),
 }
 
-/// Memory of a request id and the outcome of a single operation, in bytes.
+/// What a request id and the outcome of a single operation count towards the window, in bytes.
 const COMMAND_BYTES: usize = 96;
 const OP_BYTES: usize = 13;
 const IS_FINAL: u8 = 0x80;

@@ -106,7 +106,7 @@ impl RangeHandler<'_> {
             let running = self.operations.repeated_by(command)?;
             return Ok(Break(running.unwrap_or_else(|| single_status(OpStatus::OpInvalid))));
         }
-        if let Some(first) = self.dedup.find(&id).and_then(|outcome| outcome.ops().first()) {
+        if let Some(first) = self.dedup.find(&id)?.and_then(|it| it.ops().first().copied()) {
             let first = first.result();
             let (state, revision) = (first.bytes as i32, first.revision);
             let blank = RangeProgress { revision, undo_at: revision, ..RangeProgress::default() };
