@@ -281,7 +281,7 @@ impl<T> CommandQueue<T> {
         }
     }
 
-    /// Removes the oldest commands of each flow as long as `has_expired` is true for them.
+    /// Removes all commands for which `has_expired` is true.
     pub(super) fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
         let expired = [&mut self.small, &mut self.bulk]
             .map(|queue| queue.waiting.remove_expired(|(_, command)| has_expired(command)));

@@ -150,11 +150,17 @@ impl<T> FairQueue<T> {
         Some(queued.item)
     }
 
-    /// Removes the items at the head of each flow for which `has_expired` is true.
+    /// Removes all items for which `has_expired` is true.
     pub fn remove_expired(&mut self, has_expired: impl Fn(&T) -> bool) -> Vec<T> {
         let mut expired = Vec::new();
         for lane in self.lanes.values_mut() {
-            while let Some(queued) = lane.items.pop_front_if(|queued| has_expired(&queued.item)) {
+            if !lane.items.iter().any(|queued| has_expired(&queued.item)) {
+                continue;
+            }
+            let (left, kept): (VecDeque<_>, _) =
+                lane.items.drain(..).partition(|queued| has_expired(&queued.item));
+            lane.items = kept;
+            for queued in left {
                 lane.size -= queued.size;
                 self.size -= queued.size;
                 expired.push(queued.item);
@@ -251,9 +257,9 @@ mod tests {
     #[test]
     fn removed_items_free_their_space() {
         let (mut queue, flow) = (FairQueue::new(100), Flow::new("a", 1));
-        (0..4).for_each(|number| queue.push(flow, MS, 10, number).unwrap());
+        (0..5).for_each(|number| queue.push(flow, MS, 10, number).unwrap());
         assert_eq!(queue.remove(flow, |number| *number == 2), Some(2));
-        assert_eq!(queue.remove_expired(|number| *number < 2), [0, 1]);
+        assert_eq!(queue.remove_expired(|number| *number != 3), [0, 1, 4]);
         assert_eq!(queue.pop(), Some(3));
         assert!(queue.is_empty());
     }

@@ -260,9 +260,11 @@ impl<B: Batching> Batcher<B> {
             let _ = self.core.raft().trigger().heartbeat().await;
         }
         let (round_trip, now) = (self.core.majority_round_trip(), Instant::now());
-        let expired = self.waiting.remove_expired(|(queued, _)| {
+        let expired = self.waiting.remove_expired(|(queued, caller)| {
             let is_overdue = |patience| now - queued.arrived > stretch(patience, round_trip);
-            queued.patience.is_some_and(is_overdue) || queued.propose_before < now
+            // Nobody accounts for the memory of an abandoned command.
+            let must_leave = |patience| is_overdue(patience) || self.retries.is_abandoned(caller);
+            queued.patience.is_some_and(must_leave) || queued.propose_before < now
         });
         let callers = expired.into_iter().map(|(_, caller)| caller).collect();
         self.fail(callers, &overloaded(self.core.group()));
