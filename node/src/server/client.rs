@@ -37,7 +37,7 @@ impl NodeClient {
         command: Command,
     ) -> Result<CommandResult, ShardError> {
         let body = Some(request::Body::Command(command));
-        let request = Request { group: group.0, body, ..Request::default() };
+        let request = Request { group: group.0, body, is_patient: true, ..Request::default() };
         match self.handler.handle(Box::new(request)).await.body {
             Some(reply::Body::Command(result)) => Ok(result),
             Some(reply::Body::Refusal(refusal)) => Err(refusal.into()),

@@ -219,7 +219,7 @@ impl RequestHandler {
         let (group, target) = (GroupId(request.group), ReplicaId(request.target));
         let (call, arrived, generation) =
             (request.record_call, request.arrived, request.generation);
-        let timed = Requester { deadline: expiry(&request), ..requester };
+        let timed = with_times_of(&request, requester);
         // The futures of rare requests are boxed, so that those of all others stay small.
         match request.body.ok_or_else(|| ShardError::invalid("an empty request"))? {
             request::Body::Ping(_) => Ok(reply::Body::Pong(true)),
@@ -599,6 +599,13 @@ impl RequestHandler {
         self.verifier.quarantine(group, target, rows)?;
         Ok(reply::Body::Pong(true))
     }
+}
+
+/// Adds a request's expiry to its requester, and the time for which its command may stay queued.
+fn with_times_of<'a>(request: &Request, requester: Requester<'a>) -> Requester<'a> {
+    let timed = Requester { deadline: expiry(request), ..requester };
+    let attempt = Duration::from_millis(request.deadline_ms.into());
+    if request.is_patient { timed.patient((!attempt.is_zero()).then_some(attempt)) } else { timed }
 }
 
 /// Whether a command creates a tenant, or begins to move one.

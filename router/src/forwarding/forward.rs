@@ -7,8 +7,8 @@
 //! does not notice an election. If only the connection to the leader is broken, a node that can
 //! reach the leader relays the request. If an attempt to write gets no answer and no later attempt
 //! succeeds, the outcome is unknown. That is never reported before the deadline, because the
-//! unanswered attempt can be proposed until then. A request that an overloaded node rejects waits
-//! here, and is sent again after growing pauses.
+//! unanswered attempt can be proposed until then. A command stays queued at a busy leader
+//! ([`slow_attempts`]). A request that a node rejects is sent again after growing pauses.
 
 mod applied;
 mod attempts;

@@ -2,8 +2,8 @@
 //!
 //! Each request has an estimated [work](work). Small requests start at once. Bulk writes, pages
 //! and searches first wait for a [turn](turns), in an order that gives each tenant a share of the
-//! time in proportion to its weight. A request that cannot start soon is rejected with
-//! `Overloaded`, and its router sends it again later. See decision 030.
+//! time in proportion to its weight. A command stays queued while its router waits. If there is no
+//! room or time left, a request is rejected with `Overloaded`. See decision 030.
 //!
 //! A node queues about a second of work, and a small request never queues behind bulk work. A
 //! rejected request has no effect.
@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::brake::Brake;
 use self::neighbours::Neighbours;
-pub(crate) use self::turns::{TURN_TIMEOUT, Turn, Turns};
+pub(crate) use self::turns::{Turn, Turns};
 
 /// Maximum work of bulk writes in progress, for each processor. It includes the time for
 /// replication to a near majority.
@@ -40,6 +40,9 @@ const PAGES_PER_PROCESSOR: u32 = 4;
 const MEMORY_PER_BYTE: u64 = 4;
 /// A tenant may hold this multiple of the command memory that is still free.
 const SHARE_OF_FREE: u64 = 4;
+/// Size from which a command that waits for a job needs a share of the command memory, in bytes. A
+/// smaller one, such as the renewal of a lock, only counts in the budget of its link or router.
+const BLOCKED_BYTES_MIN: usize = 16 << 10;
 /// Searches that run at a time.
 const SEARCHES: u32 = 8;
 /// Maximum additional threads for all searches together, beyond one for each.
@@ -58,6 +61,8 @@ pub struct Admission {
     paced_work: Duration,
     /// Memory of the commands that wait or are in flight.
     commands: Shares,
+    /// The half of it that commands may hold while they wait for a job.
+    blocked: Shares,
     store: Arc<StateStore>,
 }
 
@@ -75,6 +80,7 @@ impl Admission {
             started: Instant::now(),
             paced_work: PACED_WORK_PER_PROCESSOR * memory.processors,
             commands: Shares::new(memory.commands_bytes, 0, SHARE_OF_FREE),
+            blocked: Shares::new(memory.commands_bytes / 2, 0, SHARE_OF_FREE),
             store,
         }
     }
@@ -93,6 +99,19 @@ impl Admission {
         let share = self.commands.try_take(Owner::Tenant(flow.id), bytes as u64 * MEMORY_PER_BYTE);
         let detail = "the waiting writes have used up their memory";
         share.ok_or_else(|| ShardError::Overloaded { detail: detail.to_owned() })
+    }
+
+    /// Reserves memory for a command that waits for a job. It does not count as its tenant's
+    /// command memory, which the steps of that job need.
+    pub(crate) fn reserve_blocked(&self, tenant: &str, bytes: usize) -> Option<[Share; 2]> {
+        let owners = [(&self.blocked, Owner::tenant(tenant)), (&self.commands, Owner::Anonymous)];
+        let [blocked, commands] = owners.map(|(shares, owner)| {
+            if bytes < BLOCKED_BYTES_MIN {
+                return Some(shares.empty(owner));
+            }
+            shares.try_take(owner, bytes as u64 * MEMORY_PER_BYTE)
+        });
+        Some([blocked?, commands?])
     }
 
     /// Takes all threads that are free to help a search.

@@ -15,7 +15,8 @@ use ranch_store::OpenJob;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// Longer than a request waits for a job, plus the pause before its router sends it again.
+/// Longer than the interval at which a waiting renewal is noted, plus the pause before its router
+/// sends it again after a rejection.
 const RENEWAL_GRACE: Duration = Duration::from_secs(2);
 
 /// By tenant and number.
@@ -88,7 +89,7 @@ impl JobQueue {
         self.tenants.lock().get(tenant).is_some_and(|tickets| tickets.values().any(reads))
     }
 
-    /// Keeps a scroll from expiring until its renewal has been sent again.
+    /// Keeps a scroll from expiring while its renewal waits, or is being sent again.
     pub(super) fn note_renewal(&self, tenant: &str, op: &Op) {
         let (mut renewals, now) = (self.renewals.lock(), Instant::now());
         renewals.retain(|_, until| now < *until);

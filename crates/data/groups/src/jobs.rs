@@ -4,12 +4,14 @@
 //! request, because the job holds its spans until it ends. A waiting request occupies no turn.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
+use prost::Message as _;
 use ranch_platform::host;
 use ranch_platform::round_trip::is_distant;
 use ranch_proto::schema::{CommandResult, JobState, Op, ReadRequest};
@@ -23,12 +25,12 @@ use tokio::sync::{RwLock, RwLockWriteGuard};
 use tokio::time::timeout;
 
 use crate::GroupCore;
-use crate::admission::TURN_TIMEOUT;
+use crate::admission::Admission;
 use crate::job_queue::{JobQueue, Purpose, Ticket};
 use crate::options::GroupOptions;
 use crate::proposer::TenantProposer;
 use crate::reads::Reads;
-use crate::requester::Requester;
+use crate::requester::{BRIEF_WAIT, DEFAULT_TIMEOUT, Requester};
 use crate::shard::ShardCodec;
 
 /// Pause before a step asks again for a turn that it was refused.
@@ -38,14 +40,13 @@ const STEPS_AHEAD_MAX: usize = 24;
 /// A batch waits while this many jobs of its tenant hold their spans. They change scrolls one at a
 /// time, so a further batch would only hold its scrolls, and might outlast its request.
 const HOLDING_MAX: usize = 2;
-/// Time for which a request without a deadline counts as waiting for its result.
-const DEFAULT_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of a job; `None` if its task has stopped early, or has not taken all steps.
 type JobResult = Shared<BoxFuture<'static, Option<Arc<CommandResult>>>>;
 
 pub(super) struct Jobs {
     core: GroupCore,
+    admission: Arc<Admission>,
     proposer: Arc<TenantProposer<ShardCodec>>,
     reader: ShardReader,
     reads: Reads,
@@ -67,6 +68,7 @@ impl Jobs {
     ) -> Arc<Self> {
         Arc::new(Self {
             core: core.clone(),
+            admission: Arc::clone(&options.admission),
             proposer: Arc::clone(proposer),
             reader: reader.clone(),
             reads: reads.clone(),
@@ -85,7 +87,7 @@ impl Jobs {
     ) -> Result<CommandResult, ShardError> {
         requester.enter(Phase::Job);
         let (tenant, request_id) = (command.tenant.as_str(), command.request_id.clone());
-        let patience = requester.deadline.unwrap_or_else(|| Instant::now() + DEFAULT_PATIENCE);
+        let patience = requester.deadline.unwrap_or_else(|| Instant::now() + DEFAULT_TIMEOUT);
         let _awaited = self.queue.take(tenant, Purpose::Awaits { request_id, deadline: patience });
         if let Some(id) = self.job_of(command).filter(|_| self.core.is_leader())
             && let Some(result) = self.task(tenant, id, requester.weight).await
@@ -108,7 +110,7 @@ impl Jobs {
             self.until(|| may_begin() || !self.core.is_leader()).await;
             self.transfer.read().await
         };
-        let turn = timeout(TURN_TIMEOUT, turn).await.map_err(|_| self.busy())?;
+        let turn = self.keep_queued(command, requester, turn).await?;
         let begun = self.proposer.propose(command.clone(), requester).await?;
         if begun.job() != JobState::JobOpen {
             return Ok(begun);
@@ -137,15 +139,11 @@ impl Jobs {
         requester.enter(Phase::Job);
         let (tenant, spans) = (&command.tenant, Arc::new(Spans::of_command(command)));
         if self.blocks(command, &spans) {
-            if let [op] = command.ops()
-                && op.ttl_ms.is_some()
-                && op.if_revision != Some(0)
-            {
-                self.queue.note_renewal(tenant, op);
-            }
             let passes = || Purpose::Passes(Arc::clone(&spans));
             ticket.get_or_insert_with(|| self.queue.take(tenant, passes()));
-            self.wait(|| !self.blocks(command, &spans)).await?;
+            host::reached("a request waits for a job");
+            let unblocked = self.until(|| !self.blocks(command, &spans));
+            self.keep_queued(command, requester, unblocked).await?;
         }
         Ok(self
             .reader
@@ -171,7 +169,9 @@ impl Jobs {
         requester.enter(Phase::Job);
         let passes = || Purpose::Reads(Arc::new(Spans::of_read(request)));
         ticket.get_or_insert_with(|| self.queue.take(&request.tenant, passes()));
-        self.wait(|| !self.hides(request, self.reader.jobs().epoch())).await
+        host::reached("a request waits for a job");
+        let visible = self.until(|| !self.hides(request, self.reader.jobs().epoch()));
+        timeout(BRIEF_WAIT, visible).await.map_err(|_| self.busy())
     }
 
     /// Whether a read that begins at `epoch` must wait for a job.
@@ -200,9 +200,32 @@ impl Jobs {
         job.is_pending() && !self.queue.is_awaited(tenant, job)
     }
 
-    async fn wait(&self, may_run: impl Fn() -> bool) -> Result<(), ShardError> {
-        host::reached("a request waits for a job");
-        timeout(TURN_TIMEOUT, self.until(may_run)).await.map_err(|_| self.busy())
+    /// Lets a command wait for its `turn` while its requester is patient, and while it has memory.
+    /// An expiry waits only briefly, because its next attempt leaves out the scrolls of jobs.
+    async fn keep_queued<T>(
+        &self,
+        command: &Command,
+        requester: Requester<'_>,
+        turn: impl Future<Output = T>,
+    ) -> Result<T, ShardError> {
+        let (mut turn, mut memory) = (pin!(turn), None);
+        let is_patient = requester.waits_until.is_some() && !command.is_expiry();
+        loop {
+            if let [op] = command.ops()
+                && op.ttl_ms.is_some()
+                && op.if_revision != Some(0)
+            {
+                self.queue.note_renewal(&command.tenant, op);
+            }
+            if let Ok(turn) = timeout(requester.patience().min(BRIEF_WAIT), &mut turn).await {
+                return Ok(turn);
+            }
+            if !is_patient || requester.patience().is_zero() || !self.can_finish_jobs() {
+                return Err(self.busy());
+            }
+            let reserve = || self.admission.reserve_blocked(&command.tenant, command.encoded_len());
+            memory = Some(memory.or_else(reserve).ok_or_else(|| self.busy())?);
+        }
     }
 
     /// Waits until a condition on the jobs and their queue is true.
@@ -228,14 +251,14 @@ impl Jobs {
             self.until(|| self.reader.jobs().tenants().is_empty()).await;
             alone
         };
-        timeout(TURN_TIMEOUT, paused).await.ok()
+        timeout(BRIEF_WAIT, paused).await.ok()
     }
 
     /// Begins no further job of a tenant until the result is dropped. Waits briefly for the jobs
     /// that are just beginning, so that the caller sees them as open.
     pub(super) async fn delay<'a>(&'a self, tenant: &'a str) -> Ticket<'a> {
         let ticket = self.queue.take(tenant, Purpose::Passes(Arc::new(Spans::all())));
-        drop(timeout(TURN_TIMEOUT, self.transfer.write()).await);
+        drop(timeout(BRIEF_WAIT, self.transfer.write()).await);
         ticket
     }
 
@@ -306,7 +329,8 @@ impl Jobs {
         planner: &Mutex<JobPlanner>,
         weight: u32,
     ) -> Result<JobAction, ShardError> {
-        let requester = Requester::BACKGROUND.with_weight(weight);
+        // Otherwise, a step would never outwait its tenant's patient commands.
+        let requester = Requester::BACKGROUND.with_weight(weight).patient(None);
         let proposals: Vec<_> =
             steps.iter().map(|step| self.proposer.propose(step.clone(), requester)).collect();
         for (position, result) in join_all(proposals).await.into_iter().enumerate() {
@@ -342,14 +366,18 @@ impl Jobs {
         };
         let ended = self.until(|| !self.reader.jobs().of(tenant).iter().any(is_obstacle));
         // After a timeout, the next proposal finds out whether this replica still leads.
-        let _ = timeout(TURN_TIMEOUT, ended).await;
+        let _ = timeout(BRIEF_WAIT, ended).await;
+    }
+
+    fn can_finish_jobs(&self) -> bool {
+        self.core.is_leader() && self.core.is_connected_to_majority()
     }
 
     /// The error after a long wait for a job. Unless this replica can finish the job, the router
     /// should try another one.
     fn busy(&self) -> ShardError {
         let detail = "a large command is changing these scrolls".to_owned();
-        if self.core.is_leader() && self.core.is_connected_to_majority() {
+        if self.can_finish_jobs() {
             ShardError::Overloaded { detail }
         } else {
             ShardError::Unavailable { detail }

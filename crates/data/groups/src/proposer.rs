@@ -13,13 +13,11 @@ use ranch_raft::group::{Flow, Proposer, QueuedCommand, SMALL_WORK_MAX, TransferE
 use tokio::sync::oneshot;
 
 use crate::GroupCore;
-use crate::admission::{Admission, Brake, TURN_TIMEOUT, work};
+use crate::admission::{Admission, Brake, work};
 use crate::entry_codec::{EntryCodec, TenantBatching};
 use crate::options::GroupOptions;
-use crate::requester::Requester;
+use crate::requester::{DEFAULT_TIMEOUT, Requester};
 
-/// Maximum time that a command without a deadline waits.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum time between the proposal of a command and its deadline, but at most a quarter of the
 /// time that the command has. A later proposal would probably end with an unknown outcome.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(200);
@@ -57,8 +55,9 @@ impl<C: EntryCodec> TenantProposer<C> {
     pub(crate) async fn propose(
         &self,
         command: C::Command,
-        Requester { weight, deadline, timeline }: Requester<'_>,
+        requester: Requester<'_>,
     ) -> Result<C::Outcome, ShardError> {
+        let Requester { weight, deadline, timeline, .. } = requester;
         let command = Box::new(command);
         let size = C::size(&command);
         if size > C::COMMAND_BYTES_MAX && !C::is_continuation(&command) {
@@ -76,7 +75,6 @@ impl<C: EntryCodec> TenantProposer<C> {
         let flow = if work > work::LIGHT_MAX { tenant } else { tenant.sibling() };
         let (is_of_tenant, is_small) = (!C::tenant(&command).is_empty(), work <= SMALL_WORK_MAX);
         let mut queued = QueuedCommand {
-            patience: (is_of_tenant && !is_small).then_some(TURN_TIMEOUT),
             is_interactive: is_of_tenant && is_small && !C::is_transfer(&command),
             // Locks must also end under overload (R17). An expiry without a deadline comes from the
             // leader's own task, which has at most one in flight for each tenant.
@@ -93,21 +91,25 @@ impl<C: EntryCodec> TenantProposer<C> {
             (C::is_of_job(&queued.command), C::is_awaited(&queued.command));
         // Moves and expiries never wait, so their debt would keep the tenant's own writes out.
         let is_charged = is_bulk && (is_of_job || !is_awaited);
-        let slowdown = if is_charged { self.core.members().backlogs().slowdown(now) } else { None };
+        let current_slowdown = || self.core.members().backlogs().slowdown(Instant::now());
+        let slowdown = if is_charged { current_slowdown() } else { None };
         // A job leaves a long debt, for which its tenant's single commands need not wait.
         let debtor = if is_of_job { tenant } else { tenant.sibling() };
         let _memory = self.admission.reserve_memory(flow, size)?;
-        let paid = match slowdown {
-            Some(slowdown) if !is_awaited => {
-                Box::pin(self.brake.pass(debtor, work, slowdown, left)).await?;
-                queued.arrived = Instant::now();
-                work
-            }
-            _ => Duration::ZERO,
+        let paid = if slowdown.is_some() && !is_awaited {
+            Box::pin(self.brake.pass(debtor, work, current_slowdown, requester.patience())).await?;
+            queued.arrived = Instant::now();
+            work
+        } else {
+            Duration::ZERO
         };
         let began = queued.arrived;
+        queued.patience = (is_of_tenant && !is_small).then(|| requester.patience());
         let turn = if is_bulk {
-            Some(Box::pin(self.admission.writes.take(flow, work, pace)).await?)
+            Some(
+                Box::pin(self.admission.writes.take(flow, work, pace, requester.patience()))
+                    .await?,
+            )
         } else {
             None
         };

@@ -19,6 +19,7 @@ use ranch_store::{ReadError, ShardReader};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::admission::{Admission, Turn, Turns, work};
+use crate::requester::BRIEF_WAIT;
 
 /// Time limit of a search if the request specifies none.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
@@ -205,6 +206,6 @@ async fn admit(
     pace: Option<Duration>,
 ) -> Result<Admitted, ShardError> {
     let arrived = Instant::now();
-    let turn = turns.take(flow, work, pace).await?;
+    let turn = turns.take(flow, work, pace, BRIEF_WAIT).await?;
     Ok(Admitted { turn, waited: arrived.elapsed() })
 }

@@ -3,12 +3,14 @@
 //! A shard remembers only recent request ids, and refuses a command that is so old that its id may
 //! have been forgotten. So each command carries the applied index that was known when it was first
 //! sent. Any applied index is correct; the newest one allows retries for the longest time.
-//! The indexes also show which replicas are too far behind for stale reads.
+//! The indexes also show which replicas are too far behind for stale reads, and that a shard's
+//! leader works.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
-use ranch_proto::GroupId;
+use ranch_proto::{GroupId, NodeId};
 
 /// After this time without a reply from a shard, the router asks it for its index. Shards remember
 /// request ids for longer than this, unless they receive very many commands.
@@ -23,6 +25,8 @@ const LAG_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct AppliedIndexes {
     groups: RwLock<Vec<Option<Known>>>,
+    /// The leader that has last answered a probe, and when. All waiting requests share it.
+    confirmed: RwLock<BTreeMap<GroupId, (NodeId, Instant)>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,9 +54,16 @@ impl AppliedIndexes {
         self.known(group).is_some_and(|known| index < known.due)
     }
 
-    /// Whether a reply within this time has shown new entries.
-    pub(super) fn has_advanced_within(&self, group: GroupId, time: Duration) -> bool {
-        self.known(group).and_then(|known| known.advanced).is_some_and(|at| at.elapsed() < time)
+    /// Whether a reply within this time has shown new entries, or a probe that `node` leads.
+    pub(super) fn has_led_within(&self, group: GroupId, node: NodeId, time: Duration) -> bool {
+        let advanced = self.known(group).and_then(|known| known.advanced);
+        let confirmed = self.confirmed.read().get(&group).filter(|it| it.0 == node).map(|it| it.1);
+        advanced.max(confirmed).is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Records that a node has answered a probe as the group's leader.
+    pub(super) fn confirm_leader(&self, group: GroupId, node: NodeId) {
+        self.confirmed.write().insert(group, (node, Instant::now()));
     }
 
     /// Records a reply that reflects `index`.

@@ -1,13 +1,15 @@
-//! Keeps waiting for an attempt that may be crossing a slow link which this router cannot see: a
-//! large command on its way to the followers, or a reply on its way to a relay.
+//! Keeps waiting for an attempt whose command is queued at its leader, or that may be crossing a
+//! slow link which this router cannot see: a large command on its way to the followers, or a reply
+//! on its way to a relay.
 //!
-//! A retry would send the same bytes again, behind the first copy. So the attempt continues while
-//! its node answers probes. If the node falls silent, its link breaks, which ends the attempt.
-//! Small commands can fill such a link too. They wait while the leader completes other commands.
+//! A retry would lose its place, and send the same bytes again. So the attempt continues while its
+//! node answers probes. If the node falls silent, its link breaks, which ends the attempt. A small
+//! command must find a new leader quickly, so it needs a recent sign that the old one still leads.
 
 use std::time::{Duration, Instant};
 
 use prost::Message as _;
+use ranch_platform::round_trip::stretch;
 use ranch_proto::schema::{PendingCalls, Request, reply, request};
 use ranch_proto::{GroupId, NodeId, ShardError, Shards};
 
@@ -17,6 +19,8 @@ use super::{
 
 /// Interval between probes. Each may take much longer, because it queues on the slow link too.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which an unanswered small command begins to probe its leader.
+const PROBE_DELAY: Duration = Duration::from_millis(500);
 /// Interval at which an overdue small command checks its leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The slowest replication for which a command is awaited, in bytes per millisecond.
@@ -42,10 +46,11 @@ pub(super) fn latest_end(
     Some(deadline.max(Instant::now() + sending))
 }
 
-/// A copy of `request` on which its node works until `latest`.
+/// A copy of `request` on which its node works until `latest`. The router cannot tell whether the
+/// leader behind a relay still leads, so a relayed command must not stay queued.
 fn patient(request: &Request, latest: Instant) -> Request {
     let deadline_ms = latest.saturating_duration_since(Instant::now()).as_millis() as u32;
-    Request { deadline_ms: deadline_ms.max(1), ..request.clone() }
+    Request { deadline_ms: deadline_ms.max(1), is_patient: !request.relay, ..request.clone() }
 }
 
 impl<S: Shards> Forward<S> {
@@ -75,8 +80,8 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// An attempt with a small command. It lasts until `until` in any case, and longer while the
-    /// leader's queue moves. It leaves time for another attempt before the `deadline`.
+    /// An attempt with a small command. It lasts until `until` in any case, and longer while its
+    /// node leads. It leaves time for another attempt before the `deadline`.
     pub(super) async fn queued_attempt(
         &self,
         node: NodeId,
@@ -87,18 +92,46 @@ impl<S: Shards> Forward<S> {
         let group = GroupId(request.group);
         let latest = deadline.checked_sub(ATTEMPT_TIMEOUT).map_or(until, |at| at.max(until));
         let stalled = async {
-            tokio::time::sleep_until(until.into()).await;
-            while self.shards.leaders().leader(group).is_none_or(|it| it == node)
-                && self.applied.has_advanced_within(group, FIRST_ATTEMPT_TIMEOUT)
-            {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
+            tokio::time::sleep(PROBE_DELAY).await;
+            Box::pin(self.while_leading(node, group, until)).await;
             ShardError::Unknown { detail: "no reply before the deadline".to_owned() }
         };
         tokio::select! {
             biased;
             reply = self.shards.call(node, patient(request, latest), latest) => body_of(reply),
             error = stalled => Err(error),
+        }
+    }
+
+    /// Completes from `until` on, as soon as the node has a successor, or has not shown for about a
+    /// second that it leads. Replies with new entries show that, and so do probes.
+    async fn while_leading(&self, node: NodeId, group: GroupId, until: Instant) {
+        let round_trip = self.shards.round_trip_max(node).unwrap_or_default();
+        let silence_max = stretch(FIRST_ATTEMPT_TIMEOUT, round_trip);
+        let watching = async {
+            tokio::time::sleep_until(until.into()).await;
+            while self.shards.leaders().leader(group).is_none_or(|it| it == node)
+                && self.applied.has_led_within(group, node, silence_max)
+            {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let probing = async {
+            // A leader answers this only after a majority has confirmed it.
+            let probe = super::request(group, request::Body::Members(true));
+            loop {
+                if !self.applied.has_led_within(group, node, PROBE_INTERVAL)
+                    && self.answers(node, probe.clone()).await
+                {
+                    self.applied.confirm_leader(group, node);
+                }
+                tokio::time::sleep(PROBE_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = watching => {}
+            () = probing => {}
         }
     }
 
@@ -111,7 +144,11 @@ impl<S: Shards> Forward<S> {
         } else {
             super::request(group, request::Body::PendingCalls(PendingCalls::default()))
         };
-        let timeout = self.timeout(group, ATTEMPT_TIMEOUT);
+        self.answers(node, probe).await
+    }
+
+    async fn answers(&self, node: NodeId, probe: Request) -> bool {
+        let timeout = self.timeout(GroupId(probe.group), ATTEMPT_TIMEOUT);
         let probe = Request { deadline_ms: timeout.as_millis() as u32, ..probe };
         body_of(self.shards.call(node, probe, Instant::now() + timeout).await).is_ok()
     }

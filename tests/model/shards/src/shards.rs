@@ -394,7 +394,9 @@ impl Shards for MemoryShards {
             let loads = if node.0 == 1 { self.tenant_load.snapshot() } else { <_>::default() };
             return Ok(Reply { body: Some(reply::Body::TenantLoads(loads)) });
         }
-        if matches!(&body, request::Body::PendingCalls(calls) if calls.tenants.is_empty()) {
+        if matches!(&body, request::Body::PendingCalls(calls) if calls.tenants.is_empty())
+            || (matches!(body, request::Body::Members(_)) && group != 0)
+        {
             // A router probes a node whose command is overdue, which here means that it hangs.
             return Err(ShardError::unavailable("scripted"));
         }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use ranch_config::Config;
 use ranch_proto::ShardError;
-use ranch_proto::schema::{reply, request::Body};
+use ranch_proto::schema::{Request, reply, request::Body};
 
-use crate::ranch::{Answer, SOON, others_than, request, simulate, simulate_with};
+use crate::ranch::{Answer, BRIEFLY, SOON, others_than, request, simulate, simulate_with};
 use crate::tenant::usage_of;
 
 /// Size of a bulk write: 4 ms of estimated work.
@@ -41,6 +41,32 @@ fn a_leader_does_not_outrun_the_state_machines_of_a_majority() {
         ranch.wait_until_converged().await;
         append(BULK_BYTES).await.expect("bulk writes continue when the followers have caught up");
         assert_eq!(usage_of(ranch.call(tenant.usage(false)).await).revision, 1 + accepted + 2);
+    });
+}
+
+/// R11, R12: each write is rejected before its router gives up, even behind one that waits longer.
+#[test]
+fn a_write_stays_queued_for_as_long_as_its_router_waits() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let bulk = || tenant.append(&"x".repeat(BULK_BYTES));
+        for follower in others_than(leader) {
+            ranch.cluster.set_apply_delay(follower.into(), SOON / 2);
+        }
+        while ranch.ask(leader, bulk()).await.is_ok() {}
+        let rejected_after_ms = async |is_patient, limit| {
+            let began = Instant::now();
+            let answer = ranch.ask_within(leader, Request { is_patient, ..bulk() }, limit).await;
+            assert!(matches!(answer, Err(ShardError::Overloaded { .. })), "{answer:?}");
+            began.elapsed().as_millis()
+        };
+        let (long, short, of_old_router) = tokio::join!(
+            rejected_after_ms(true, 2 * BRIEFLY),
+            rejected_after_ms(true, BRIEFLY),
+            rejected_after_ms(false, 2 * BRIEFLY),
+        );
+        assert!(long > 2_900 && short > 1_400, "rejected after {long} and {short} ms");
+        assert!(of_old_router < 900, "rejected after {of_old_router} ms");
     });
 }
 

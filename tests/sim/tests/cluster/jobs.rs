@@ -1,17 +1,21 @@
 //! R14, and the atomicity of large commands that are applied in steps.
 
 use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use http::Method;
 use ranch_proto::limit::Limit;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    CancelOperation, Idempotency, ListOperations, Op, RangeOp, RangeProgress, Request, range_op,
-    read_reply, read_request, reply, request::Body,
+    CancelOperation, Idempotency, ListOperations, Op, RangeOp, RangeProgress, Request, op,
+    range_op, read_reply, read_request, reply, request::Body,
 };
 use ranch_proto::{Command, CommandKind, Coordinate, Directory, GroupId, NodeId};
+use ranch_sim::cluster::Host;
 
 use crate::optional_work::wait_until_led_by;
 use crate::ranch::{BRIEFLY, NODES, Ranch, others_than, simulate, wait_until};
@@ -264,6 +268,70 @@ fn no_replica_shows_half_of_a_batch_and_a_neighbour_writes_in_between() {
         });
         let (written, _) = tokio::join!(write, futures_util::future::join_all(NODES.map(watch)));
         assert!(written.matches(';').count() > 5, "the neighbour wrote only {written}");
+    });
+}
+
+/// Runs `waiting` during a job that holds the tenant's scroll for more than four seconds. Needs
+/// steps of one change.
+async fn during_long_job(ranch: &Ranch, tenant: &Tenant, waiting: impl Future<Output = ()>) {
+    let mut job = create_notes(tenant, 250);
+    let Some(Body::Command(command)) = &mut job.body else { unreachable!() };
+    let Some(Body::Command(append)) = tenant.append("").body else { unreachable!() };
+    let read = Op { kind: op::Kind::Read.into(), ..append.ops()[0].clone() };
+    command.kind = CommandKind::ops([command.ops(), &[read]].concat(), false);
+    let leader = ranch.wait_for_leader(&NODES, tenant.group).await;
+    ranch.set_fsync_ms(20);
+    let hurry = async {
+        tokio::time::sleep(2 * BRIEFLY).await;
+        ranch.set_fsync_ms(1);
+    };
+    let waiting = async {
+        tokio::time::sleep(BRIEFLY / 4).await;
+        let began = Instant::now();
+        waiting.await;
+        assert!(began.elapsed() > BRIEFLY, "the request has not waited for the job");
+    };
+    tokio::join!(ranch.ask(leader, job), hurry, waiting).0.unwrap();
+}
+
+/// The router gets no other reply meanwhile, so only its probes show that the node still leads.
+#[test]
+fn a_router_sends_a_write_only_once_while_it_waits_for_a_job() {
+    simulate(async |ranch| {
+        restart_with_limit(ranch, Limit::StepWork, 1).await;
+        let (tenant, _) = ranch.first_tenant().await;
+        let mut admin = ranch.start_router().await;
+        let target = format!("/api/v2/insert?tenant={}&p=herd&c=1.1.1/1.1.1/1.1.1", tenant.id);
+        let mut append = async || {
+            let response = admin.send(Method::POST, &target, &[], "x;".to_owned()).await.unwrap();
+            assert!(response.is_success(), "{}", response.text());
+        };
+        append().await;
+        let attempts = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&attempts);
+        ranch.cluster.lose_requests(move |from, _, request| {
+            if from == Host::Router(1) && matches!(request.body, Some(Body::Command(_))) {
+                counted.fetch_add(1, Relaxed);
+            }
+            false
+        });
+        Box::pin(during_long_job(ranch, &tenant, append())).await;
+        assert_eq!(attempts.load(Relaxed), 1);
+        assert_eq!(ranch.read(&tenant).await, "first;x;x;");
+    });
+}
+
+/// R17: the renewal waits for longer than a rejected one is protected.
+#[test]
+fn a_lock_does_not_expire_while_its_renewal_waits_for_a_job() {
+    simulate(async |ranch| {
+        restart_with_limit(ranch, Limit::StepWork, 1).await;
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.call(tenant.append_with_ttl("held;", Some(2_000))).await;
+        let renewal = Request { is_patient: true, ..tenant.append_with_ttl("kept;", Some(60_000)) };
+        let renew = async { drop(ranch.ask(leader, renewal).await.unwrap()) };
+        Box::pin(during_long_job(ranch, &tenant, renew)).await;
+        assert_eq!(ranch.read(&tenant).await, "first;held;kept;");
     });
 }
 

@@ -16,9 +16,6 @@ use ranch_proto::ShardError;
 use ranch_raft::group::{FairQueue, Flow};
 use tokio::sync::oneshot;
 
-/// Maximum wait for a turn. It is shorter than a router's first attempt, so that the router gets a
-/// rejection, which leaves no doubt about the outcome.
-pub(crate) const TURN_TIMEOUT: Duration = Duration::from_millis(750);
 /// Maximum total work of the waiting requests.
 const QUEUED_MAX: Duration = Duration::from_secs(1);
 /// A request occupies at most `1 / REQUESTS_MIN` of the capacity and of the queue, however large it
@@ -94,12 +91,13 @@ impl Turns {
     ///
     /// # Errors
     /// [`ShardError::Overloaded`] at once if the flow has used up its share of the queue, and
-    /// otherwise after [`TURN_TIMEOUT`].
+    /// otherwise after the caller's `patience`.
     pub(crate) async fn take(
         self: &Arc<Self>,
         flow: Flow,
         work: Duration,
         pace: Option<Duration>,
+        patience: Duration,
     ) -> Result<Turn, ShardError> {
         let (wake, mut woken) = oneshot::channel();
         let waiter = Waiter { number: 0, flow, work, pace, wake };
@@ -108,7 +106,7 @@ impl Turns {
         if woken.try_recv().is_ok() {
             return Ok(turn);
         }
-        let woken = tokio::time::timeout(TURN_TIMEOUT, woken).await;
+        let woken = tokio::time::timeout(patience, woken).await;
         let previous = woken.map_err(|_| self.overloaded())?.unwrap_or_default();
         // Only a flow whose requests wait for each other leaves no gaps by itself.
         if pace.is_some() && previous >= PAUSE_MIN {
@@ -187,17 +185,18 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
+    use crate::requester::BRIEF_WAIT;
 
     const WORK: Duration = Duration::from_millis(10);
 
     #[tokio::test(start_paused = true)]
     async fn a_paced_flow_has_little_work_in_progress_and_pauses() {
         let (turns, flow) = (Turns::new("tests", WORK * 100), Flow::new("loud", 1));
-        let take = || Box::pin(turns.take(flow, WORK, Some(2 * WORK)));
+        let take = || Box::pin(turns.take(flow, WORK, Some(2 * WORK), BRIEF_WAIT));
         let (first, _second) = (take().now_or_never().unwrap(), take().now_or_never().unwrap());
         let mut third = take();
         assert!((&mut third).now_or_never().is_none());
-        assert!(turns.take(Flow::new("other", 1), WORK, None).now_or_never().is_some());
+        assert!(turns.take(Flow::new("other", 1), WORK, None, BRIEF_WAIT).now_or_never().is_some());
         let ended = tokio::time::Instant::now();
         drop(first);
         third.await.unwrap();
@@ -205,7 +204,7 @@ mod tests {
     }
 
     fn take_all(turns: &Arc<Turns>, tenant: &str) -> Vec<Turn> {
-        let take = || turns.take(Flow::new(tenant, 1), WORK, None).now_or_never();
+        let take = || turns.take(Flow::new(tenant, 1), WORK, None, BRIEF_WAIT).now_or_never();
         std::iter::from_fn(take).map(Result::unwrap).collect()
     }
 
@@ -224,7 +223,7 @@ mod tests {
         let (turns, loud) = (Turns::new("tests", WORK * 8), Flow::new("loud", 1));
         let mut running = take_all(&turns, "loud");
         let mut waiting: Vec<_> =
-            (0..200).map(|_| Box::pin(turns.take(loud, WORK, None))).collect();
+            (0..200).map(|_| Box::pin(turns.take(loud, WORK, None, BRIEF_WAIT))).collect();
         waiting.retain_mut(|waiter| match waiter.now_or_never() {
             Some(result) => !matches!(result, Err(ShardError::Overloaded { .. })),
             None => true,
@@ -243,7 +242,7 @@ mod tests {
     async fn a_caller_that_is_cancelled_after_its_wake_up_returns_the_turn() {
         let turns = Turns::new("tests", WORK * 8);
         let running = take_all(&turns, "a");
-        let mut waiting = Box::pin(turns.take(Flow::new("a", 1), WORK, None));
+        let mut waiting = Box::pin(turns.take(Flow::new("a", 1), WORK, None, BRIEF_WAIT));
         assert!((&mut waiting).now_or_never().is_none());
         drop((running, waiting));
         assert_eq!(take_all(&turns, "a").len(), 4);
