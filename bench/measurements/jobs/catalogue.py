@@ -19,7 +19,7 @@ API, CLIENTS = "http python typescript", "cli python typescript"
 
 # The jobs that fill write buffers.
 BULK_WRITES = {"start", "restore", "batch-write", "undo", "copy", "move", "delete", "revert"}
-BULK_WRITES |= {"edit", "upload", "import", "sync-up"}
+BULK_WRITES |= {"edit", "upload", "import", "sync-up", "undo-moved", "erase-moved"}
 
 
 class Job(NamedTuple):
@@ -92,4 +92,6 @@ JOBS = [
     Job("sync-ignored", "sync beside {ignored:,} ignored files", "cli", "git", files.sync_ignored),
     Job("sync-renames", "sync {tenth:,} renames", "cli", "git", files.sync_renames),
     Job("sync-equal", "sync {tenth:,} moved equal files", "cli", "git", files.sync_equal),
+    Job("undo-moved", "undo {many:,} edits and moves", "http cli", "git", scrolls.undo_moved),
+    Job("erase-moved", "erase {many:,} moved notes' past", "http cli", "git", scrolls.erase_moved),
 ]

@@ -21,6 +21,8 @@ class Inputs:
         self.calls, self.tenth, self.versions = count // 200, count // 10, count // 2
         self.folders = count // NOTES_PER_FOLDER
         self.changes, self.ignored = 3 * count, 2 * count
+        # At the default size, an operation on this many notes runs in steps.
+        self.many = count * 6 // 5
         self.text_mb, self.file_mb = count / 1_000, count / 250
 
     def random(self, purpose: str) -> Random:

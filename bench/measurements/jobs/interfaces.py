@@ -170,6 +170,9 @@ class Http(InProcess[RanchStore]):
     def undo(self, folder: str, at: str, by: str) -> None:
         self._send(f"restore/{folder}?recursive=true&at={at}&by={by}", b"")
 
+    def erase(self, folder: str) -> None:
+        self._send(f"history/{folder}?recursive=true", None, "DELETE")
+
     def copy(self, source: str, target: str) -> None:
         self._send(f"copy?from={source}&to={target}", b"")
 
@@ -355,6 +358,9 @@ class Cli(Client[RanchStore]):
 
     def undo(self, folder: str, at: str, by: str) -> None:
         self._run(f"revert --at {at} --by {by}", folder)
+
+    def erase(self, folder: str) -> None:
+        self._run("history --erase -r", folder)
 
     def copy(self, source: str, target: str) -> None:
         self._run("cp", source, target)

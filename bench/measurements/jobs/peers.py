@@ -172,6 +172,13 @@ class Git(Client[GitStore]):
     def undo(self, _folder: str, at: str, _by: str) -> None:
         self._run(f"revert --no-edit {at}..HEAD")
 
+    def erase(self, _folder: str) -> None:
+        """Drop all earlier commits, which is git's cheapest way to erase."""
+        root = self._run("commit-tree -m erased HEAD^{tree}").strip()
+        self._run(f"update-ref HEAD {root}")
+        self._run("reflog expire --expire=now --all")
+        self._run("prune")
+
     def merge(self, texts: Texts, bases: Texts) -> None:
         ours, older = self.store.root / ".git/ours", self.store.root / ".git/base"
         for path, text in texts.items():

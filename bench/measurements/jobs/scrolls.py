@@ -5,6 +5,7 @@ from .stores import Store
 from .trial import Trial, expect, expect_folder, expect_items, expect_texts, stored_notes
 
 LOG = "logs/today.md"
+INBOX, DONE = f"{NOTES}inbox/", f"{NOTES}done/"
 EVENTS = RECENT_CALLS = 10
 
 
@@ -138,6 +139,33 @@ def undo(trial: Trial) -> None:
     _edit(store.as_agent(trial.client), texts)
     trial.step(store, "undo", NOTES, revision, trial.client)
     expect_texts(store, texts)
+
+
+def _tidied_notes(trial: Trial) -> tuple[Store, str, Texts]:
+    """Let an agent edit and move many short notes. Return the revision before, and the texts."""
+    lines = trial.inputs.lines("tidied", trial.inputs.many)
+    texts = {f"{INBOX}{number}.md": f"{number} {line}" * 5 for number, line in enumerate(lines)}
+    store = trial.new_store()
+    revision, agent = store.put(texts), store.as_agent(trial.client)
+    _edit(agent, texts)
+    agent.move({path: path.replace(INBOX, DONE) for path in texts})
+    return store, revision, texts
+
+
+def undo_moved(trial: Trial) -> None:
+    store, revision, texts = _tidied_notes(trial)
+    trial.step(store, "undo", NOTES, revision, trial.client)
+    expect_folder(store, NOTES, texts)
+
+
+def erase_moved(trial: Trial) -> None:
+    """Erase a folder's history, which includes the versions from before its notes arrived."""
+    store, revision, texts = _tidied_notes(trial)
+    paths = [min(texts), max(texts)]
+    expect([store.has_version(path, revision) for path in paths], [True, True])
+    trial.step(store, "erase", DONE)
+    expect([store.has_version(path, revision) for path in paths], [False, False])
+    expect_items(store.paths(NOTES), [path.replace(INBOX, DONE) for path in texts])
 
 
 class _Folders:

@@ -9,6 +9,7 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any, Self
 
@@ -24,6 +25,8 @@ from .meter import Cost, run_command, settle
 JSON = "Accept: application/json"
 # The operations in a batch, and etcd's limit for a transaction.
 BATCH_OPS, TRANSACTION_OPS = 1_000, 128
+# The moves in one request.
+MOVES = 500
 
 
 class RanchCluster:
@@ -115,6 +118,16 @@ class Store:
         """Return the revisions of texts."""
         raise NotImplementedError
 
+    def has_version(self, path: str, revision: str) -> bool:
+        """Tell whether the text that a path had at a revision is still stored."""
+        raise NotImplementedError
+
+    def move(self, targets: Texts) -> None:
+        """Move each path to its target."""
+        for source, target in targets.items():
+            (self.root / target).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / source).rename(self.root / target)
+
     def paths(self, folder: str) -> list[str]:
         """List all paths below a folder."""
         return files_in(self.root, folder)
@@ -180,6 +193,19 @@ class RanchStore(Store):
 
     def revisions(self, paths: Sequence[str]) -> Texts:
         return dict(zip(paths, (str(it["revision"]) for it in self._read(paths)), strict=True))
+
+    def has_version(self, path: str, revision: str) -> bool:
+        try:
+            self.connect().send(f"read/{path}?at={revision}")
+        except RuntimeError:
+            return False
+        return True
+
+    def move(self, targets: Texts) -> None:
+        tenant, moves = self.connect(), [{"from": it, "to": to} for it, to in targets.items()]
+        for start in range(0, len(moves), MOVES):
+            tenant.send("moves", {"moves": moves[start : start + MOVES]})
+        settle(self.pids())
 
     def paths(self, folder: str) -> list[str]:
         return self.connect().send(f"list/{folder}").decode().splitlines()
@@ -296,6 +322,17 @@ class GitStore(Store):
 
     def revisions(self, paths: Sequence[str]) -> Texts:
         return dict.fromkeys(paths, self._head())
+
+    def has_version(self, path: str, revision: str) -> bool:
+        try:
+            self.git(Cost(), "cat-file", "-e", f"{revision}:{path}")
+        except CalledProcessError:
+            return False
+        return True
+
+    def move(self, targets: Texts) -> None:
+        super().move(targets)
+        self.commit(Cost())
 
     def put_versions(self, path: str, texts: Sequence[str]) -> None:
         head = "commit refs/heads/main\ncommitter test <test@example.invalid> now\ndata 0\n"
