@@ -171,23 +171,20 @@ impl Spans {
     pub fn contains(&self, address: &[u8]) -> bool {
         let next = self.scrolls.partition_point(|scroll| scroll[..] < *address);
         let mut neighbours = self.scrolls[next.saturating_sub(1)..].iter().take(2);
-        neighbours.any(|scroll| are_nested(scroll, address)) || self.has_area_with(address)
-    }
-
-    fn has_area_with(&self, address: &[u8]) -> bool {
-        self.areas.iter().any(|area| area.contains(address))
+        neighbours.any(|scroll| are_nested(scroll, address))
+            || self.areas.iter().any(|area| area.contains(address))
     }
 
     /// Whether some scroll may be in both spans.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        let is_shorter = self.scrolls.len() <= other.scrolls.len();
-        let (few, many) = if is_shorter { (self, other) } else { (other, self) };
-        few.scrolls.iter().any(|scroll| many.contains(scroll))
-            || few.areas.iter().any(|area| {
-                many.areas.iter().any(|other| area.overlaps(other))
-                    || many.scrolls.iter().any(|scroll| area.contains(scroll))
-            })
+        let has_scroll_of = |areas: &[Area], other: &Self| {
+            areas.iter().any(|area| other.scrolls.iter().any(|scroll| area.contains(scroll)))
+        };
+        have_nested(&self.scrolls, &other.scrolls)
+            || has_scroll_of(&self.areas, other)
+            || has_scroll_of(&other.areas, self)
+            || self.areas.iter().any(|area| other.areas.iter().any(|other| area.overlaps(other)))
     }
 
     #[must_use]
@@ -259,6 +256,19 @@ fn may_be_one_phext(one: &str, other: &str) -> bool {
     one.is_empty() || other.is_empty() || one == other
 }
 
+/// Whether an address of one list begins with one of the other. Each list skips to the other's next
+/// address, so the lists of different folders or phexts take only a few steps.
+fn have_nested<'a>(mut low: &'a [Bytes], mut high: &'a [Bytes]) -> bool {
+    while let Some(bound) = high.first() {
+        let next = low.partition_point(|address| address < bound);
+        if low[next.saturating_sub(1)..].iter().take(2).any(|address| are_nested(address, bound)) {
+            return true;
+        }
+        (low, high) = (&high[1..], &low[next..]);
+    }
+    false
+}
+
 fn are_nested(one: &[u8], other: &[u8]) -> bool {
     one.starts_with(other) || other.starts_with(one)
 }
@@ -305,6 +315,24 @@ mod tests {
             let (spans, scroll) = (transfer(range_op::Kind::Move, from, to), scrolls([path]));
             let found = [spans.overlaps(&scroll), scroll.overlaps(&spans)];
             assert_eq!(found, [expected; 2], "{from} {to} {path}");
+        }
+    }
+
+    #[test]
+    fn lists_overlap_exactly_if_one_address_begins_with_another() {
+        let texts = ["a", "aa", "aab", "ab", "b", "ba", "bb", "c"];
+        let subset = |bits: u32| {
+            let chosen = texts.iter().enumerate().filter(move |(at, _)| bits >> at & 1 == 1);
+            chosen.map(|(_, text)| text.as_bytes())
+        };
+        let spans = |bits| {
+            let mut scrolls: Vec<_> = subset(bits).map(Bytes::from_static).collect();
+            scrolls.dedup_by(|later, first| later.starts_with(first));
+            Spans { areas: Vec::new(), scrolls }
+        };
+        for (one, other) in (0..256).flat_map(|one| (0..256).map(move |other| (one, other))) {
+            let expected = subset(one).any(|a| subset(other).any(|b| are_nested(a, b)));
+            assert_eq!(spans(one).overlaps(&spans(other)), expected, "{one:b} {other:b}");
         }
     }
 
