@@ -11,7 +11,7 @@ use ranch_net::tls::{
 };
 use ranch_platform::agreed_time;
 use ranch_platform::host::TcpStream;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncWriteExt as _, BufReader};
 use tokio_rustls::rustls::server::ServerConfig;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{Error, InconsistentKeys};
@@ -92,6 +92,8 @@ impl Https {
             refuse_plain_http(stream).await;
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client uses plain HTTP"));
         }
+        // A client's connection is not read ahead, because the router peeks at its socket.
+        let stream = BufReader::with_capacity(0, stream);
         let agreed = TlsAcceptor::from(Arc::clone(&self.config)).accept(stream).await?;
         Ok(tls_stream(TlsStream::from(agreed)))
     }

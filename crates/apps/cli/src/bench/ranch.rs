@@ -17,6 +17,7 @@ use ranch_platform::plural::counted;
 use ranch_proto::api_key::Secret;
 use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
+use tokio::io::BufReader;
 use tokio_rustls::TlsConnector;
 
 use super::load::{Plan, Target};
@@ -215,7 +216,10 @@ async fn connect(
     stream.set_nodelay(true)?;
     let stream = match &router.tls {
         None => plain_stream(stream),
-        Some((tls, name)) => tls_stream(tls.connect(name.clone(), stream).await?.into()),
+        Some((tls, name)) => {
+            let unbuffered = BufReader::with_capacity(0, stream);
+            tls_stream(tls.connect(name.clone(), unbuffered).await?.into())
+        }
     };
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // The task ends with the connection. Requests report its errors.

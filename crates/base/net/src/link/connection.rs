@@ -17,7 +17,7 @@ use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use tonic::transport::server::Connected;
 
 use super::dial::Dialer;
@@ -27,8 +27,8 @@ use super::task::LinkError;
 use super::{Pace, host_names};
 use crate::tls::machine::{JOIN_NAME, MEMBER_NAME, Rejection};
 use crate::tls::{
-    Certificate, CertificateId, Identity, LoopbackKey, Security, Stream, explain_io, is_untrusted,
-    lacks_tls, peek, plain_stream, tcp_of, tls_stream,
+    Certificate, CertificateId, Identity, LoopbackKey, Security, Stream, TlsStream, explain_io,
+    is_untrusted, lacks_tls, peek, plain_stream, read_ahead, tcp_of, tls_stream,
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -340,10 +340,11 @@ async fn client_handshake(
     stream: TcpStream,
     config: Result<Arc<ClientConfig>, rustls::Error>,
     dialer: &Dialer,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream> {
     // The name only selects machine keys. The verifier checks the identity instead.
     let name = ServerName::try_from(MEMBER_NAME).map_err(io::Error::other)?;
-    let handshake = TlsConnector::from(config.map_err(io::Error::other)?).connect(name, stream);
+    let handshake =
+        TlsConnector::from(config.map_err(io::Error::other)?).connect(name, read_ahead(stream));
     let timeout = stretch(CLIENT_HANDSHAKE_TIMEOUT, dialer.round_trip) + dialer.patience;
     with_timeout(timeout, "the TLS handshake", handshake).await.map(TlsStream::from)
 }
@@ -353,8 +354,8 @@ async fn server_handshake(
     stream: TcpStream,
     config: impl FnOnce(Option<&str>) -> Result<Arc<ServerConfig>, rustls::Error>,
     faults: &FaultReporter,
-) -> io::Result<(TlsStream<TcpStream>, bool)> {
-    let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
+) -> io::Result<(TlsStream, bool)> {
+    let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), read_ahead(stream));
     let (error, stream) = match (&mut acceptor).await {
         Ok(start) => {
             let name = start.client_hello().server_name().map(str::to_owned);
@@ -368,7 +369,7 @@ async fn server_handshake(
     };
     let error = faults.report(error);
     if let Some(stream) = stream {
-        close_refused(stream).await;
+        close_refused(stream.into_inner()).await;
     }
     Err(error)
 }
@@ -384,7 +385,7 @@ async fn close_refused(mut stream: TcpStream) {
     let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
 }
 
-pub(super) fn certificate_of(stream: &TlsStream<TcpStream>) -> io::Result<Certificate> {
+pub(super) fn certificate_of(stream: &TlsStream) -> io::Result<Certificate> {
     let (_, connection) = stream.get_ref();
     if connection.alpn_protocol() != Some(b"h2") {
         return Err(peer_fault("it is not a process of a ranch: it does not use HTTP/2"));

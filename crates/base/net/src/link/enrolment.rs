@@ -11,12 +11,12 @@ use ranch_proto::schema::{JoinReply, JoinRequest};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
-use tokio_rustls::{TlsConnector, TlsStream};
+use tokio_rustls::TlsConnector;
 
 use super::connection::certificate_of;
 use super::{JoinCallError, host_names};
 use crate::tls::machine::{AcceptedKeys, JOIN_NAME};
-use crate::tls::{CertificateId, MachineKey, explain_io};
+use crate::tls::{CertificateId, MachineKey, TlsStream, explain_io, read_ahead};
 
 const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const REPLY_BYTES_MAX: u64 = 4 << 20;
@@ -25,7 +25,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The accepting side.
 pub struct Enrolment {
-    pub(super) stream: TlsStream<TcpStream>,
+    pub(super) stream: TlsStream,
     /// The key that the caller has proved to own.
     pub key: CertificateId,
 }
@@ -74,7 +74,8 @@ async fn exchange(
     let exchange = async {
         let config = key.client(accepted).map_err(io::Error::other)?;
         let name = ServerName::try_from(JOIN_NAME).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(config).connect(name, connect(addr).await?).await?;
+        let stream = read_ahead(connect(addr).await?);
+        let stream = TlsConnector::from(config).connect(name, stream).await?;
         let mut stream = TlsStream::from(stream);
         let theirs = certificate_of(&stream)?.id.to_string();
         send(&mut stream, &request(&theirs)).await?;
@@ -94,15 +95,12 @@ async fn connect(addr: &str) -> io::Result<TcpStream> {
 }
 
 /// A message ends where its sender closes the stream. TLS detects a truncation.
-async fn send(stream: &mut TlsStream<TcpStream>, message: &impl Message) -> io::Result<()> {
+async fn send(stream: &mut TlsStream, message: &impl Message) -> io::Result<()> {
     stream.write_all(&message.encode_to_vec()).await?;
     stream.shutdown().await
 }
 
-async fn receive<M: Message + Default>(
-    stream: &mut TlsStream<TcpStream>,
-    bytes_max: u64,
-) -> io::Result<M> {
+async fn receive<M: Message + Default>(stream: &mut TlsStream, bytes_max: u64) -> io::Result<M> {
     let mut bytes = Vec::new();
     if stream.take(bytes_max + 1).read_to_end(&mut bytes).await? as u64 > bytes_max {
         return Err(io::Error::other("the message is too large"));

@@ -3,12 +3,17 @@
 use std::io;
 
 use ranch_platform::host::TcpStream;
-use tokio::io::AsyncBufReadExt as _;
-use tokio_rustls::TlsStream;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio_util::either::Either;
 
+/// Size of the buffer in front of TLS on a connection between processes, in bytes.
+const READ_AHEAD_BYTES: usize = 32 << 10;
+
+/// TLS on a socket that may be [read ahead](read_ahead).
+pub type TlsStream = tokio_rustls::TlsStream<BufReader<TcpStream>>;
+
 /// `Either` passes every read and write to the stream that it holds.
-pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub type Stream = Either<TcpStream, Box<TlsStream>>;
 
 /// Without TLS.
 pub fn plain_stream(stream: TcpStream) -> Stream {
@@ -16,14 +21,19 @@ pub fn plain_stream(stream: TcpStream) -> Stream {
 }
 
 /// With TLS, after the handshake.
-pub fn tls_stream(stream: TlsStream<TcpStream>) -> Stream {
+pub fn tls_stream(stream: TlsStream) -> Stream {
     Either::Right(Box::new(stream))
+}
+
+/// Prepares a socket for TLS, which would otherwise make a system call for every 4 KiB.
+pub(crate) fn read_ahead(stream: TcpStream) -> BufReader<TcpStream> {
+    BufReader::with_capacity(READ_AHEAD_BYTES, stream)
 }
 
 pub fn tcp_of(stream: &mut Stream) -> &mut TcpStream {
     match stream {
         Either::Left(plain) => plain,
-        Either::Right(tls) => tls.get_mut().0,
+        Either::Right(tls) => tls.get_mut().0.get_mut(),
     }
 }
 
