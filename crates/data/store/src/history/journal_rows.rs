@@ -121,11 +121,6 @@ pub(crate) fn split_after(records: &[u8], revision: u64) -> Result<(&[u8], &[u8]
     Ok(records.split_at(records.len() - after.len()))
 }
 
-/// The last revision on the same page as this revision.
-pub(crate) fn page_end(revision: u64) -> u64 {
-    page_of(revision) * PAGE_REVISIONS + (PAGE_REVISIONS - 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -529,9 +529,10 @@ impl History {
         let log = ChangeLog::new(&view, self.group, name);
         let visit = |record: Record<'_>, stored| trimming.visit(record, stored);
         let mut continues = log.for_each(start, start, revision, visit)?;
-        let mut pending = self.journal.pending(name);
-        while continues && let Some(record) = Record::take(&mut pending)? {
-            continues = trimming.visit(record, Stored::InJournal)?;
+        for mut pending in self.journal.pending(name) {
+            while continues && let Some(record) = Record::take(&mut pending)? {
+                continues = trimming.visit(record, Stored::InJournal)?;
+            }
         }
         let trimmed = (trimming.cost, trimming.last_ms);
         trimming.finish();

@@ -22,9 +22,9 @@ use crate::error::StateError;
 use crate::keys;
 
 /// Number of lists among which the ids are divided. A busy shard has 350,000 ids, so each list
-/// stays below a capacity of 512.
-const LISTS: usize = 1_024;
-/// Bits of an id's hash that its list stores. With full lists, one of 50,000 new ids costs a read.
+/// stays below a capacity of 128. Each new id is compared with its whole list.
+const LISTS: usize = 4_096;
+/// Bits of an id's hash that its list stores. With full lists, one of 200,000 new ids costs a read.
 const HASH_BITS: u32 = 24;
 const HASH_MASK: u64 = (1 << HASH_BITS) - 1;
 
