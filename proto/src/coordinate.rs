@@ -13,9 +13,10 @@ mod named;
 mod parse;
 mod path;
 
+use core::fmt::NumBuffer;
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
 pub use component::{COMPONENTS_MAX, Component, NAME_BYTES_MAX};
@@ -180,11 +181,17 @@ impl Coordinate {
     /// `will.1.1/README.md` for a path that no named coordinate represents.
     #[must_use]
     pub fn namespaced(&self, tenant: &str) -> String {
-        match self {
-            Self::Numeric(_) => format!("{tenant}.{self}"),
-            Self::Named(named) => format!("{tenant}.{}", named.in_arms()),
-            Self::Path(path) => format!("{tenant}.1.1/{path}"),
-        }
+        /// Enough for most coordinates, in bytes.
+        const USUAL_BYTES: usize = 48;
+
+        let mut text = String::with_capacity(tenant.len() + USUAL_BYTES);
+        // Writing to a String cannot fail.
+        let _ = match self {
+            Self::Numeric(_) => write!(text, "{tenant}.{self}"),
+            Self::Named(named) => write!(text, "{tenant}.{}", named.in_arms()),
+            Self::Path(path) => write!(text, "{tenant}.1.1/{path}"),
+        };
+        text
     }
 }
 
@@ -209,10 +216,10 @@ impl fmt::Display for Coordinate {
         match self {
             Self::Numeric(components) => {
                 let separators = ["", ".", ".", "/", ".", ".", "/", ".", "."];
-                separators
-                    .iter()
-                    .zip(components)
-                    .try_for_each(|(s, number)| write!(f, "{s}{number}"))
+                separators.iter().zip(components).try_for_each(|(separator, number)| {
+                    f.write_str(separator)?;
+                    f.write_str(number.format_into(&mut NumBuffer::new()))
+                })
             }
             Self::Named(named) => named.fmt(f),
             Self::Path(path) => path.fmt(f),

@@ -7,6 +7,8 @@
 //! The dispatcher rejects preconditions unless the route declares that it handles them. The shard
 //! checks the revision in the same step as the write.
 
+use core::fmt::NumBuffer;
+
 use http::header::{
     HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH,
     IF_UNMODIFIED_SINCE,
@@ -69,8 +71,10 @@ impl Alternatives {
 /// A revision as an entity tag: `"42"`.
 pub fn etag(revision: u64) -> HeaderValue {
     // Digits and quotes are always valid in a header.
-    HeaderValue::from_maybe_shared(format!("\"{revision}\""))
-        .unwrap_or(HeaderValue::from_static(""))
+    HeaderValue::from_maybe_shared(
+        ["\"", revision.format_into(&mut NumBuffer::new()), "\""].concat(),
+    )
+    .unwrap_or(HeaderValue::from_static(""))
 }
 
 /// The revision that a write first asks the shard for, and its alternatives. 0 means that the
