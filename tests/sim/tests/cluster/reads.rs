@@ -179,23 +179,62 @@ fn a_leader_counts_only_the_votes_of_other_voters() {
     });
 }
 
-/// R2: a distant router asks a follower itself, and uses no reply that the follower does not
-/// confirm.
+/// The links of a stand-alone router that never learns of another leader.
+async fn links_to_leader(ranch: &Ranch, leader: NodeId, group: GroupId) -> LeaderLinks {
+    let links = Arc::new(ranch.router_links());
+    for node in NODES {
+        links.get(node, Lane::Data).unwrap().connected().await;
+    }
+    let (directory, leaders) = (SharedDirectory::default(), LeaderTable::default());
+    *directory.write() = ranch.directory(leader);
+    leaders.learn(group, ranch.status(leader, group).await.term, Some(leader));
+    LeaderLinks::new(links, directory, Arc::new(leaders))
+}
+
+/// R2: reads share a question to a follower, but only one that is sent after they began.
+#[test]
+fn a_read_shares_no_question_that_was_sent_before_it() {
+    static QUESTIONS: AtomicU64 = AtomicU64::new(0);
+
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        let reads = links_to_leader(ranch, leader, tenant.group).await;
+        let read = async |limit| {
+            let reply = reads.call(leader, tenant.get(false), Instant::now() + limit).await;
+            reply.map(|reply| text_of(reply.body.unwrap()))
+        };
+        ranch.cluster.lose_requests(|_, _, request| {
+            let is_question = matches!(request.body, Some(Body::StillFollows(_)));
+            QUESTIONS.fetch_add(is_question.into(), Relaxed);
+            false
+        });
+        let texts = futures_util::future::try_join_all((0..20).map(|_| read(BRIEFLY))).await;
+        assert_eq!((texts.unwrap().len(), QUESTIONS.swap(0, Relaxed)), (20, 1));
+
+        // The follower confirms a read that is lost, and whose round therefore lasts.
+        ranch.cluster.lose_requests(|_, _, request| matches!(request.body, Some(Body::Read(_))));
+        let later = async {
+            sleep(BRIEFLY).await;
+            pass_only_reads(ranch, leader);
+            write_at_successor(ranch, leader, &tenant).await;
+            read(2 * BRIEFLY).await
+        };
+        tokio::select! {
+            biased;
+            lost = read(Duration::from_mins(1)) => panic!("a lost read has ended: {lost:?}"),
+            stale = later => assert!(stale.is_err(), "an old answer confirmed a read: {stale:?}"),
+        }
+    });
+}
+
+/// R2: a router asks a follower itself, and uses no reply that the follower does not confirm.
 #[test]
 fn a_router_drops_the_reply_of_a_deposed_leader() {
     simulate(async |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
         ranch.read_at(leader, &tenant).await.expect("it leads");
-        ranch.cluster.delay(leader.into(), Host::Clients, Duration::from_millis(20));
-        let links = Arc::new(ranch.router_links());
-        for node in NODES {
-            links.get(node, Lane::Data).unwrap().connected().await;
-        }
-        // This router never learns of another leader.
-        let (directory, leaders) = (SharedDirectory::default(), LeaderTable::default());
-        *directory.write() = ranch.directory(leader);
-        leaders.learn(tenant.group, ranch.status(leader, tenant.group).await.term, Some(leader));
-        let reads = LeaderLinks::new(links, directory, Arc::new(leaders));
+        let reads = links_to_leader(ranch, leader, tenant.group).await;
         let read = async || {
             let reply = reads.call(leader, tenant.get(false), Instant::now() + 2 * BRIEFLY).await;
             reply.map(|reply| text_of(reply.body.unwrap()))
