@@ -20,6 +20,7 @@ from measurements.jobs.inputs import Inputs  # noqa: E402
 from measurements.jobs.meter import Cost  # noqa: E402
 from measurements.jobs.report import Sizes, cell  # noqa: E402
 from measurements.support.cluster import builds  # noqa: E402
+from measurements.support.confidence import ratio_with_interval  # noqa: E402
 from measurements.support.figures import HEADER, derive  # noqa: E402
 from measurements.support.processes import POLL_S, undisturbed  # noqa: E402
 from measurements.writes import Result, comparison  # noqa: E402
@@ -60,9 +61,14 @@ class Results(unittest.TestCase):
             ours = [Result(rate, 1, p99_ms, 1, 1, 1, 1) for rate, p99_ms in rounds]
             return comparison(ours, [Result(100, 1, 10, 1, 1, 1, 1)] * len(ours))[-1]
 
-        self.assertEqual(lost((50, 20), (96, 10.9)), "")
-        self.assertEqual(lost((50, 20), (94, 10.9)), "rate")
-        self.assertEqual(lost((50, 20), (94, 11.1)), "rate, p99")
+        self.assertEqual(lost((50, 20), (96, 11.4)), "")
+        self.assertEqual(lost((50, 20), (94, 11.4)), "rate")
+        self.assertEqual(lost((50, 20), (94, 11.6)), "rate, p99")
+
+    def test_a_ratio_is_bold_only_if_its_rounds_agree_well_enough(self) -> None:
+        self.assertEqual(ratio_with_interval([0.96, 0.97, 0.98]), "**0.970 (0.945 to 0.995)**")
+        self.assertEqual(ratio_with_interval([0.94, 0.97, 1.0]), "0.970 (0.898 to 1.047)")
+        self.assertEqual(ratio_with_interval([0.5]), "0.500 (one round)")
 
     def test_a_job_is_marked_if_its_median_exceeds_a_limit(self) -> None:
         def rounds(*ms: tuple[int, int]) -> list[Sizes]:

@@ -11,6 +11,8 @@ and its 95 % confidence interval. It is bold if that interval excludes 1.
 Compactions count towards the CPU time of their cluster, but may slow another cluster's turn. So
 `writes --sustained` measures the rate that includes them, and the latencies.
 
+With `--keys 2500 --cache-mb 8`, the data is ten times as large as each node's caches.
+
 All clusters run under `ranch up`, with its stand-alone router. Fails if a router responds with an
 error, or if a generator ends early.
 """
@@ -28,7 +30,7 @@ from typing import Any, NamedTuple
 
 from .support.bench import add_modes, answered
 from .support.cluster import Ranch, builds, start_ranch
-from .support.common import add_baselines, add_count, add_counts, row, table
+from .support.common import add_baselines, add_count, add_counts, positive, row, table
 from .support.confidence import ratio_with_interval
 from .support.processes import processor_seconds, undisturbed
 from .support.systems import Load, start_generator
@@ -88,9 +90,7 @@ def take_turn(bench: subprocess.Popen[bytes]) -> float:
 def measure(ranches: dict[str, Ranch], load: Load) -> dict[str, Result]:
     """Measure the requests per second of each cluster, and its processor time for each."""
     with ExitStack() as stack:
-        benches = {
-            name: stack.enter_context(paused_load(it, load)) for name, it in ranches.items()
-        }
+        benches = {name: stack.enter_context(paused_load(it, load)) for name, it in ranches.items()}
         requests = {name: answered(it, load.mode) for name, it in ranches.items()}
         before = {name: processor_times(it) for name, it in ranches.items()}
         running_s = dict.fromkeys(ranches, 0.0)
@@ -107,12 +107,15 @@ def measure(ranches: dict[str, Ranch], load: Load) -> dict[str, Result]:
         return results
 
 
-def one_round(binaries: list[tuple[str, str]], loads: list[Load]) -> list[dict[str, Result]]:
+def one_round(
+    binaries: list[tuple[str, str]], loads: list[Load], cache_mb: int | None
+) -> list[dict[str, Result]]:
     """Measure each load on the same new clusters."""
+    sections = f"[storage]\nblock_cache_mb = {cache_mb}\n" if cache_mb else ""
     with ExitStack() as stack:
         ranches = {
-            name: stack.enter_context(start_ranch(binary=binary, log_level="info"))
-            for name, binary in binaries
+            name: stack.enter_context(start_ranch(binary=it, sections=sections, log_level="info"))
+            for name, it in binaries
         }
         stack.enter_context(undisturbed([pid for it in ranches.values() for pid in it.pids()]))
         return [measure(ranches, load) for load in loads]
@@ -125,6 +128,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     add_count(parser, "--seconds", 4, "time of each build in a round")
     add_counts(parser, "--clients", [64], "numbers of clients")
     add_count(parser, "--keys", 100, "scrolls of each tenant")
+    parser.add_argument("--cache-mb", type=positive, help="each node's caches (as by default)")
     add_modes(parser, ["read", "write"])
 
 
@@ -135,7 +139,8 @@ def main(**given: Any) -> None:
     cases = product(options.modes, options.clients)
     loads = [Load(mode, clients, *shape, switches=True) for mode, clients in cases]
     binaries = list(builds(options.baselines).items())
-    rounds = [one_round(binaries[:: -1 if it % 2 else 1], loads) for it in range(options.rounds)]
+    orders = (binaries[:: -1 if it % 2 else 1] for it in range(options.rounds))
+    rounds = [one_round(order, loads, options.cache_mb) for order in orders]
     table("", "clients", "Ranch divided by", "rate", "CPU time", "router's CPU time")
     for load, *results in zip(loads, *rounds, strict=True):
         for name, _ in binaries[1:]:

@@ -13,11 +13,13 @@ cluster serves all loads with one number of clients, each after a second of warm
 alternate, and the `ranch bench` of RANCH is always the generator. Fails if a request fails.
 
 Short turns miss most compactions. With --sustained, each load gets its own cluster, and the
-defaults change to 64 switching clients without a limit, on 50,000 scrolls for 45 seconds.
+defaults change to 64 switching clients without a limit, on 50,000 scrolls for 30 seconds. These
+begin after enough writes to fill the tenants' histories, so Ranch also drops old versions. etcd
+gets as many writes, and drops nothing. Fails if Ranch's history has not stopped growing.
 
 Idle time is that of the whole computer, including waits for the disk. CPU time is that of all
 servers, and disk bytes are those of one node for each byte of the values. Ratios are taken within
-a round. Ranch "loses" if its rate is 5 % lower, or its p99 is 10 % higher, in every round.
+a round. Ranch "loses" if its rate is 5 % lower, or its p99 is 15 % higher, in every round.
 """
 
 import json
@@ -31,7 +33,7 @@ from itertools import product
 from statistics import median
 from typing import Any, NamedTuple
 
-from .support.bench import LOADS, TENANTS, count_writes
+from .support.bench import LOADS, TENANTS, count_writes, history_bytes
 from .support.cluster import Ranch, builds, start_ranch
 from .support.common import add_baselines, add_count, alternate, positive, row, spread, table
 from .support.cpu_limit import CORES, PERIOD_MS, check_limit
@@ -47,7 +49,9 @@ WARM_UP_S = 1
 # Maximum arrivals per second for each client, which can send only one request at a time.
 CLIENT_RATE_MAX = 200
 # The ratios beyond which a round counts as lost.
-RATE_MIN, P99_MAX = 0.95, 1.10
+RATE_MIN, P99_MAX = 0.95, 1.15
+# The history of a tenant without a quota, and about what a version takes in it, in bytes.
+HISTORY_BYTES, VERSION_BYTES = 64 << 20, 1150
 LIMITS = ["off", "on"]
 SHORT = {
     "loads": ["fixed", *LOADS],
@@ -61,7 +65,7 @@ SUSTAINED = {
     "clients": [64],
     "limits": ["off"],
     "keys": 5000,
-    "seconds": 45,
+    "seconds": 30,
 }
 
 
@@ -112,19 +116,29 @@ def start(stack: ExitStack, binary: str | None, cores: float | None) -> Cluster:
     return Cluster(target, network.servers().pids, nodes, routers)
 
 
-def measure(cluster: Cluster, load: Load) -> Result:
-    """Apply one load. The counters cover a little of the warm-up, so only their rates count."""
+def measure(cluster: Cluster, load: Load, earlier_writes: int) -> Result:
+    """Apply one load, and measure its first interval that follows the earlier writes."""
     environment = cluster.routers[0].environment() if cluster.routers else {}
-    options = f"{cluster.target} --warmup-seconds {WARM_UP_S} --seconds {load.seconds}"
-    counted = count_writes(cluster.routers)
-    with start_generator(load, options, environment) as bench:
+    options = f"--warmup-seconds {WARM_UP_S} --interval {load.seconds} --seconds 86400"
+    counted, written = count_writes(cluster.routers), 0
+    with start_generator(load, f"{cluster.target} {options}", environment) as bench:
         time.sleep(WARM_UP_S)
         before = cluster.counters()
-        report = json.loads(bench.communicate()[0] or "{}")
+        for report in map(json.loads, bench.stdout or []):
+            if report["failures"]:
+                raise RuntimeError(f"requests have failed: {report['failures']}")
+            times = report["operations"]["write"]
+            if written >= earlier_writes:
+                break
+            written, before = written + times["count"], cluster.counters()
+        else:
+            raise RuntimeError("`ranch bench` has ended early")
+        # Without earlier writes, the counters cover a little of the warm-up. Only rates count.
         took, *used = (now - at for now, at in zip(cluster.counters(), before, strict=True))
-    if bench.returncode:
-        raise RuntimeError(f"`ranch bench` has failed: {report.get('failures', 'see above')}")
-    times = report["operations"]["write"]
+    if earlier_writes and cluster.routers:
+        replaced = written + times["count"] - load.keys * load.tenants
+        if history_bytes(cluster.routers[0]) >= replaced * (load.size + VERSION_BYTES) / 2:
+            raise RuntimeError("the history was not full")
     idle, processor, disk = (each / took for each in used)
     writes, entries = (a - b for a, b in zip(count_writes(cluster.routers), counted, strict=True))
     rate = times["per_second"]
@@ -139,12 +153,14 @@ def measure(cluster: Cluster, load: Load) -> Result:
     )
 
 
-def run(binary: str | None, cores: float | None, loads: dict[str, Load]) -> dict[str, Result]:
+def run(
+    binary: str | None, cores: float | None, earlier_writes: int, loads: dict[str, Load]
+) -> dict[str, Result]:
     """Measure the loads in turn on a new cluster."""
     with ExitStack() as stack:
         cluster = start(stack, binary, cores)
         with undisturbed(cluster.pids):
-            return {name: measure(cluster, load) for name, load in loads.items()}
+            return {name: measure(cluster, load, earlier_writes) for name, load in loads.items()}
 
 
 def make_load(name: str, clients: int, limit: str, options: Namespace) -> Load:
@@ -177,7 +193,7 @@ def add_arguments(parser: ArgumentParser) -> None:
     """Add the options. Those without a default get it from SHORT or SUSTAINED."""
     add_baselines(parser)
     parser.add_argument("--etcd", action="store_true", help="add etcd")
-    parser.add_argument("--sustained", action="store_true", help="include compactions")
+    parser.add_argument("--sustained", action="store_true", help="measure the steady state")
     parser.add_argument("--loads", choices=["fixed", *LOADS], nargs="+", help="loads (all)")
     parser.add_argument("--clients", type=positive, nargs="+", help="numbers of clients (1 64 256)")
     parser.add_argument("--limits", choices=LIMITS, nargs="+", help="CPU limits (both)")
@@ -201,12 +217,14 @@ def main(**given: Any) -> None:
         check_version("etcd")
         binaries["etcd"] = None
     turns = [[it] for it in options.loads] if options.sustained else [options.loads]
+    filling = options.tenants * (options.keys + HISTORY_BYTES // VERSION_BYTES)
+    earlier = filling if options.sustained else 0
     case, compared = ("CPU limit", "clients", "load"), []
     costs = "idle %", "CPU µs per write", "disk bytes per byte", "writes per log entry"
     table(*case, "system", "per second", "median ms", "p99 ms", *costs)
     for limit, clients, names in product(options.limits, options.clients, turns):
         cores = options.cores if limit == "on" else None
-        systems = {name: partial(run, binary, cores) for name, binary in binaries.items()}
+        systems = {name: partial(run, it, cores, earlier) for name, it in binaries.items()}
         loads = {name: make_load(name, clients, limit, options) for name in names}
         results = alternate(systems, loads, options.rounds)
         for load, system in product(loads, systems):

@@ -55,6 +55,15 @@ def answered(ranch: Ranch, mode: str) -> int:
     return int(counts.get("2xx", 0))
 
 
+def history_bytes(ranch: Ranch) -> int:
+    """Sum the bytes that the histories of all shards count, on one replica of each."""
+    series = r'ranch_shard_history_bytes{[^}]*group="(\d+)"[^}]*} (\d+)'
+    sizes = dict(re.findall(series, metrics(ranch)))
+    if not sizes:
+        raise RuntimeError("the metrics lack the size of the history")
+    return sum(map(int, sizes.values()))
+
+
 def count_writes(routers: Sequence[Ranch]) -> tuple[int, int]:
     """Count the answered writes, and the entries in the logs of all shards."""
     if not routers:

@@ -45,12 +45,10 @@ def add_counts(parser: ArgumentParser, option: str, default: list[int], meaning:
     parser.add_argument(option, type=positive, nargs="+", default=default, help=meaning)
 
 
-def add_baseline(parser: ArgumentParser, *, required: bool = False) -> None:
+def add_baseline(parser: ArgumentParser) -> None:
     """Add the option for a second binary."""
     meaning = "another build of Ranch to compare with"
-    parser.add_argument(
-        "--baseline", type=ranch_binary, metavar="BINARY", required=required, help=meaning
-    )
+    parser.add_argument("--baseline", type=ranch_binary, metavar="BINARY", help=meaning)
 
 
 def add_baselines(parser: ArgumentParser, *, required: bool = False) -> None:
