@@ -228,6 +228,28 @@ fn a_read_shares_no_question_that_was_sent_before_it() {
     });
 }
 
+/// R14: a silent follower delays a router's reads once, and only briefly.
+#[test]
+fn a_router_stops_asking_a_silent_follower() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        ranch.read_at(leader, &tenant).await.expect("it leads");
+        for silent in others_than(leader) {
+            let reads = links_to_leader(ranch, leader, tenant.group).await;
+            ranch
+                .cluster
+                .lose_requests(move |from, to, _| (from, to) == (Host::Clients, silent.into()));
+            let mut slow = Vec::new();
+            for _ in 0..20 {
+                let began = Instant::now();
+                reads.call(leader, tenant.get(false), began + BRIEFLY).await.unwrap();
+                slow.extend(Some(began.elapsed()).filter(|it| it.as_millis() >= 20));
+            }
+            assert!(slow.len() <= 1 && slow.iter().all(|it| it.as_millis() < 50), "{slow:?}");
+        }
+    });
+}
+
 /// R2: a router asks a follower itself, and uses no reply that the follower does not confirm.
 #[test]
 fn a_router_drops_the_reply_of_a_deposed_leader() {

@@ -1,6 +1,7 @@
 //! The caller's end of a connection: queues requests, and cancels those that nobody waits for.
 
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Instant;
@@ -26,6 +27,8 @@ pub(super) struct ActiveConnection {
     pub(super) clock: PeerClock,
     pub(super) pings: Mutex<Pings>,
     peer: NodeId,
+    /// Number of [bulk](Flow::is_bulk) requests whose callers wait.
+    bulk_requests: AtomicUsize,
 }
 
 /// A request that has been queued. The future resolves to its reply. Dropping the future earlier
@@ -41,7 +44,11 @@ impl ActiveConnection {
     pub(super) fn new(queue: FrameSender, peer: NodeId, lane: Lane) -> Arc<Self> {
         let (pending, clock) = (PendingRequests::default(), PeerClock::default());
         let pings = Mutex::new(Pings::new(lane, Instant::now()));
-        Arc::new(Self { queue, pending, clock, pings, peer })
+        Arc::new(Self { queue, pending, clock, pings, peer, bulk_requests: AtomicUsize::new(0) })
+    }
+
+    pub(super) fn carries_bulk(&self) -> bool {
+        self.bulk_requests.load(Relaxed) > 0
     }
 
     /// Queues a request, whether or not its flow has room.
@@ -61,6 +68,9 @@ impl ActiveConnection {
         if !is_lost {
             self.ping_if(Pings::before_request);
             self.queue.push(outgoing);
+        }
+        if flow.is_bulk() {
+            self.bulk_requests.fetch_add(1, Relaxed);
         }
         Ok(PendingReply { id, flow, connection: Arc::downgrade(self), reply })
     }
@@ -102,6 +112,9 @@ impl Future for PendingReply {
 impl Drop for PendingReply {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.upgrade() {
+            if self.flow.is_bulk() {
+                connection.bulk_requests.fetch_sub(1, Relaxed);
+            }
             connection.cancel(self.flow, self.id);
         }
     }

@@ -69,6 +69,11 @@ impl Flow {
     pub fn is_tenant(self) -> bool {
         !matches!(self, Self::Internal(_) | Self::Export(_))
     }
+
+    /// Whether a request or its reply may be large enough to delay the others on its link.
+    pub(super) fn is_bulk(self) -> bool {
+        matches!(self, Self::Export(_) | Self::Pages(_) | Self::BulkCommand(_))
+    }
 }
 
 fn is_small(command: &Command) -> bool {

@@ -8,6 +8,10 @@
 //!
 //! The reads of a group share these questions, but **only while none of them has been sent**. So
 //! each answer is given after its reads began.
+//!
+//! A nearby leader gets its answers quickly, on links without bulk data. So only a stand-alone
+//! router asks in its place: only for lookups, which are cheap to repeat, and only on links that
+//! carry no bulk request.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -18,7 +22,7 @@ use parking_lot::Mutex;
 use ranch_platform::host;
 use ranch_platform::node_ranking::NodeRanking;
 use ranch_proto::directory::SharedDirectory;
-use ranch_proto::schema::{Confirmation, Reply, Request, Vote, reply, request};
+use ranch_proto::schema::{Confirmation, Reply, Request, Vote, read_request, reply, request};
 use ranch_proto::shards::LeaderTable;
 use ranch_proto::{GroupId, NodeId, ReplicaId, ShardError};
 use rustc_hash::FxHashMap;
@@ -26,8 +30,10 @@ use rustc_hash::FxHashMap;
 use super::active_connection::ActiveConnection;
 use super::{Flow, Lane, Link, Links, PendingReply};
 
-/// Maximum wait for the answer of a replica, in addition to two round trips.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(50);
+/// Round-trip time from which a leader is not nearby.
+const DISTANT: Duration = Duration::from_millis(5);
+/// Maximum wait for a replica's answer after the leader's reply, in addition to two round trips.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The links of a router to the leaders of shards.
 pub struct LeaderLinks {
@@ -55,7 +61,7 @@ struct Round {
 struct Question {
     node: NodeId,
     answer: Result<PendingReply, ShardError>,
-    deadline: Instant,
+    timeout: Duration,
 }
 
 impl LeaderLinks {
@@ -87,10 +93,20 @@ impl LeaderLinks {
             return None;
         }
         let group = GroupId(request.group);
+        let is_open = |round: &Round| {
+            round.leader == leader
+                && round.checked == read.confirmation
+                && round.all_follow.peek().is_none()
+        };
+        let is_lookup = matches!(read.kind, Some(read_request::Kind::Get(_)));
+        let is_distant = || self.links.round_trip(leader).is_some_and(|time| time >= DISTANT);
+        if !((is_lookup && self.links.options().node == 0) || is_distant()) {
+            return None;
+        }
         let latest = self.rounds.lock().get(&group).and_then(Weak::upgrade);
-        let is_alike = |round: &Round| round.leader == leader && round.checked == read.confirmation;
-        latest.filter(|round| is_alike(round) && round.is_unsent()).or_else(|| {
-            let round = Arc::new(self.begin_round(group, leader, read.confirmation.as_ref())?);
+        latest.filter(|round| is_open(round) && round.is_unsent()).or_else(|| {
+            let checked = read.confirmation.as_ref();
+            let round = Arc::new(self.begin_round(group, leader, checked, is_distant())?);
             self.rounds.lock().insert(group, Arc::downgrade(&round));
             Some(round)
         })
@@ -105,6 +121,7 @@ impl LeaderLinks {
         group: GroupId,
         leader: NodeId,
         checked: Option<&Confirmation>,
+        is_distant: bool,
     ) -> Option<Round> {
         let directory = self.directory.read();
         let voters = &directory.shards.get(&group)?.replicas;
@@ -118,15 +135,14 @@ impl LeaderLinks {
             Some(Confirmation { leader, replicas: Vec::new() })
         })?;
         let (mut queues, mut questions) = (Vec::new(), Vec::new());
-        for (replica, link) in self.nearest(voters, leader, missing)? {
+        for (replica, link) in self.nearest(voters, leader, missing, is_distant)? {
             let connection = link.connection().ok()?;
             queues.push((Arc::clone(&connection), connection.queue.next_message()?));
             let body = Some(request::Body::StillFollows(confirmation.leader.unwrap_or_default()));
             let request = Request { group: group.0, target: replica.0, body, ..Request::default() };
             let answer = connection.send(Flow::of(&request), request);
             let timeout = ANSWER_TIMEOUT + link.round_trip().unwrap_or_default() * 2;
-            let deadline = Instant::now() + timeout;
-            questions.push(Question { node: replica.node(), answer, deadline });
+            questions.push(Question { node: replica.node(), answer, timeout });
             confirmation.replicas.push(replica.0);
         }
         let all_follow = all_follow(questions, self.ranking.clone()).boxed().shared();
@@ -140,14 +156,17 @@ impl LeaderLinks {
         voters: &[u64],
         leader: NodeId,
         count: usize,
+        allows_bulk: bool,
     ) -> Option<impl Iterator<Item = (ReplicaId, Arc<Link>)>> {
         let ranked = |replica: ReplicaId| {
             let node = replica.node();
             let link = self.links.get(node, Lane::Data)?;
-            let queue = &link.connection().ok()?.queue;
+            let connection = link.connection().ok()?;
             let rank = self.ranking.rank(node, self.links.round_trip(node));
-            let order = (rank, queue.is_empty(), node.0.wrapping_sub(leader.0));
-            let is_usable = !rank.is_avoided() && queue.has_room(Flow::LINK);
+            let (queue, has_bulk) = (&connection.queue, connection.carries_bulk());
+            let order = (rank, has_bulk, queue.is_empty(), node.0.wrapping_sub(leader.0));
+            let is_usable =
+                !rank.is_avoided() && (allows_bulk || !has_bulk) && queue.has_room(Flow::LINK);
             is_usable.then_some((order, (replica, link)))
         };
         let excluded = [leader, NodeId(self.links.options().node)];
@@ -200,7 +219,7 @@ impl Round {
 async fn all_follow(questions: Vec<Question>, ranking: NodeRanking) -> bool {
     for question in questions {
         let answer = async { question.answer?.await };
-        let answer = tokio::time::timeout_at(question.deadline.into(), answer).await;
+        let answer = tokio::time::timeout(question.timeout, answer).await;
         if !matches!(answer, Ok(Ok(Reply { body: Some(reply::Body::StillFollows(true)) }))) {
             ranking.avoid(question.node);
             return false;
