@@ -218,6 +218,10 @@ impl Part {
                 self.remove(hash);
             }
         }
+        // Large rows may have displaced many small ones, whose slots nothing counts any more.
+        if self.rows.len() < self.rows.capacity() / 4 {
+            self.rows.shrink_to(2 * self.rows.len());
+        }
     }
 
     fn remove(&mut self, hash: u64) {

@@ -40,6 +40,7 @@ pub(crate) const SLOW_BYTES: usize = 128 << 10;
 pub(crate) const SLOW_WRITE_BYTES: usize = 512 << 10;
 
 /// Collects the rows of a run of entries.
+#[derive(Default)]
 pub(crate) struct ApplyBatch {
     rows: WriteBatch,
     entries: usize,
@@ -57,27 +58,12 @@ pub(crate) struct ApplyBatch {
     permit: Option<LargeCommandPermit>,
 }
 
-impl Default for ApplyBatch {
-    fn default() -> Self {
-        Self {
-            rows: WriteBatch::with_capacity_bytes(RESERVED_BYTES),
-            entries: 0,
-            held_bytes: 0,
-            closed: false,
-            removed: RemovedRanges::default(),
-            deleted: DeletedRows::default(),
-            emptied: Vec::new(),
-            moved: Vec::new(),
-            marked_tenants: BTreeSet::new(),
-            tracked: BatchKeys::default(),
-            permit: None,
-        }
-    }
-}
-
 impl ApplyBatch {
     /// Counts an entry, and the bytes of memory that it holds until the batch is written.
     pub(crate) fn count_entry(&mut self, bytes: usize) {
+        if self.entries == 0 && self.rows.is_empty() {
+            self.rows = WriteBatch::with_capacity_bytes(RESERVED_BYTES);
+        }
         self.entries += 1;
         self.held_bytes += bytes;
     }
