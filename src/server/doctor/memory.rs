@@ -109,14 +109,14 @@ mod tests {
 
     fn level(memory: &Memory, nodes: usize) -> Level {
         let mut config = Config::default();
-        config.limits.memory_mb = 544;
+        config.limits.memory_mb = 512;
         judge(memory, &config, nodes).level
     }
 
     #[test]
     fn memory_of_running_nodes_counts_as_available() {
-        // One node needs at least 512 MiB.
-        let memory = Memory { available: Some(512 << 20), ..Memory::default() };
+        // One node needs at least 480 MiB.
+        let memory = Memory { available: Some(480 << 20), ..Memory::default() };
         assert_eq!(level(&memory, 1), Level::Warning);
         assert_eq!(level(&memory, 2), Level::Problem);
         let running = Memory { occupied: 256 << 20, ..memory };
@@ -137,6 +137,14 @@ mod tests {
         assert_eq!(judge(&memory, &config, 1).level, Level::Ok);
         config.storage.block_cache_mb = Some(1_000);
         assert_eq!(judge(&memory, &config, 1).level, Level::Problem);
+    }
+
+    /// The default limit is a quarter of the memory that the kernel leaves.
+    #[test]
+    fn the_default_limit_on_a_machine_with_2_gib_is_enough() {
+        let memory =
+            Memory { available: Some(1_600 << 20), limit: Some(485 << 20), ..Memory::default() };
+        assert_eq!(judge(&memory, &Config::default(), 1).level, Level::Ok);
     }
 
     #[test]

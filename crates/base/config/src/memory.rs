@@ -22,7 +22,7 @@ const EMBEDDED_ROUTER_DIVISOR: u64 = 4;
 /// Memory of a node for its code and the newest entries of its log, in bytes.
 const NODE_BASE_BYTES: u64 = 32 << 20;
 /// Minimum memory for request ids, in bytes. A shard's replica needs up to 8 MiB.
-const REQUEST_IDS_BYTES_MIN: u64 = 32 << 20;
+const REQUEST_IDS_BYTES_MIN: u64 = 16 << 20;
 /// Minimum memory of a node for the requests and replies on its links, in bytes.
 const LINKS_BYTES_MIN: u64 = 32 << 20;
 /// Size of the largest batch, in bytes.
@@ -34,7 +34,7 @@ const PROCESSOR_BYTES: u64 = 48 << 20;
 /// Memory for the responses of the model for embeddings, if there is one, in bytes.
 const EMBEDDINGS_BYTES: u64 = 32 << 20;
 /// Minimum and maximum memory for search indexes unless `search_index_mb` is set, in bytes.
-const INDEX_BYTES_MIN: u64 = 64 << 20;
+const INDEX_BYTES_MIN: u64 = 48 << 20;
 const INDEX_BYTES_MAX: u64 = 1 << 30;
 /// Minimum memory for the block cache, and for the write buffers, unless they are set, in bytes.
 const CACHE_BYTES_MIN: u64 = 32 << 20;
@@ -57,7 +57,7 @@ pub struct NodeMemory {
     pub links_bytes: u64,
     /// Memory for search indexes, in bytes.
     pub search_index_bytes: u64,
-    /// Memory for the database's block cache, in bytes.
+    /// Memory for the database's caches, in bytes: half for scroll rows, and half for blocks.
     pub block_cache_bytes: u64,
     /// Size of each of the database's three write buffers, in bytes.
     pub write_buffer_bytes: u64,
@@ -74,8 +74,8 @@ impl NodeMemory {
         Self::new(config, node_bytes(&config.limits, has_router), processors)
     }
 
-    /// Divides `limit` bytes. Search indexes get up to half of the memory beyond `needed_bytes`,
-    /// and request ids a sixteenth, which is enough for another replica with every 128 MiB.
+    /// Divides `limit` bytes. Of the memory beyond `needed_bytes`, search indexes get up to three
+    /// quarters, and request ids a sixteenth, which is another replica with every 128 MiB.
     /// The block cache and the write buffers each grow by a sixteenth of what is left. Of the
     /// remainder, a quarter is for commands, half is for bulk work, and an eighth for links. The
     /// rest is a margin for the allocator.
@@ -100,7 +100,7 @@ impl NodeMemory {
             + PROCESSORS_MIN * PROCESSOR_BYTES;
         let spare = limit.saturating_sub(needed_bytes);
         let wanted = configured.unwrap_or((limit / 4).clamp(INDEX_BYTES_MIN, INDEX_BYTES_MAX));
-        let search_index_bytes = wanted.min(index_min + spare / 2);
+        let search_index_bytes = wanted.min(index_min + spare * 3 / 4);
         let spare = spare - (search_index_bytes - index_min) - spare / 16;
         let growth = |setting: Option<u64>, max: u64| {
             if setting.is_some() { 0 } else { (spare / 16).min(max - CACHE_BYTES_MIN) }
@@ -191,7 +191,7 @@ mod tests {
     fn the_parts_of_a_node_fit_into_its_limit_on_any_machine() {
         let config = Config::default();
         let needed = NodeMemory::new(&config, 0, 1).needed_bytes;
-        assert_eq!(needed, 512 << 20);
+        assert_eq!(needed, 480 << 20);
         for (limit, processors, busy) in [(512 << 20, 64, 2), (1 << 30, 64, 4), (8 << 30, 16, 16)] {
             let node = NodeMemory::new(&config, limit, processors);
             assert_eq!(node.processors, busy);
@@ -200,7 +200,7 @@ mod tests {
             let added = added + node.search_index_bytes - INDEX_BYTES_MIN;
             let added = added + node.block_cache_bytes - CACHE_BYTES_MIN;
             let added = added + (node.busy_write_buffer_bytes - node.write_buffer_bytes) * 3;
-            let added = added + limit / (128 << 20) * (8 << 20) - REQUEST_IDS_BYTES_MIN;
+            let added = added + (limit - needed) / (128 << 20) * (8 << 20);
             assert!(needed + added + node.commands_bytes - COMMANDS_BYTES_MIN <= limit);
         }
     }
@@ -212,7 +212,7 @@ mod tests {
                 .map(|mb: u64| NodeMemory::new(config, mb << 20, 2).search_index_bytes >> 20)
         };
         let mut config = Config::default();
-        assert_eq!(index_mb(&config), [64, 64, 192, 256, 1_024]);
+        assert_eq!(index_mb(&config), [48, 72, 192, 256, 1_024]);
         config.storage.search_index_mb = Some(0);
         assert_eq!(index_mb(&config), [0; 5]);
     }

@@ -83,7 +83,7 @@ section! {
         write_buffer_mb: Option<u64> = None,
         /// Maximum memory of a node's search indexes, in MiB; 0 disables them. Their temporary
         /// files take up to 16 times as much disk space. By default, a quarter of the node's
-        /// memory limit if it can spare that, from 64 to 1024.
+        /// memory limit if it can spare that, from 48 to 1024.
         search_index_mb: Option<u64> = None,
         /// Maximum write rate of a node's flushes and compactions, in MiB per second. Raise it if a
         /// node receives more than 10 MiB of small writes per second for a long time.
