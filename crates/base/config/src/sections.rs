@@ -75,8 +75,8 @@ section! {
         /// Log that each group may keep for a lagging or absent replica, even if a snapshot would
         /// be cheaper, in MiB. Up to an eighth of it stays if no replica lags.
         log_keep_mb: u64 = 64,
-        /// Size of a node's cache for blocks read from disk, in MiB. By default, it grows with the
-        /// node's memory limit, from 32 to 1024.
+        /// Size of a node's caches for scrolls and for blocks read from disk, in MiB. By default,
+        /// it grows with the node's memory limit, from 32 to 1024.
         block_cache_mb: Option<u64> = None,
         /// Size of a node's memory for writes that are not flushed yet, in MiB. By default 32, and
         /// up to 96 under sustained load, depending on the node's memory limit.
