@@ -31,7 +31,7 @@ mod transfer_leadership;
 pub use self::barrier::Followers;
 pub use self::core::{Core, GroupError, next_era};
 pub use self::members::{Members, Network};
-pub use batching::{Batching, QueuedCommand};
+pub use batching::{AccessCheck, Batching, QueuedCommand};
 pub use command_queue::{ENTRY_WORK_TARGET, SMALL_WORK_MAX};
 pub use fair_queue::{FairQueue, Flow};
 pub use flow_control::Backlogs;

@@ -111,7 +111,7 @@ impl Deleter {
             return Ok(());
         }
         let command = Command::independent(tenant.id(), ops);
-        let done = self.client.execute(group, command).await?;
+        let done = self.client.execute(group, command, None).await?;
         if is_postponed(&done) || done.results.iter().any(|op| op.bytes > 0) {
             tenant.continue_at_once();
         }

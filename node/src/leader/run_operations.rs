@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ranch_groups::ShardGroup;
+use ranch_groups::{AccessCheck, ShardGroup};
 use ranch_platform::host;
-use ranch_proto::directory::Directory;
 use ranch_proto::schema::{CancelOperation, ListOperations, TenantOperation};
 use ranch_proto::versions::Feature;
-use ranch_proto::{Command, CommandKind, GroupId, RequestId, ShardError};
+use ranch_proto::{CommandKind, GroupId, RequestId, ShardError};
 use ranch_store::{MetaFeed, OperationId};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -85,13 +84,15 @@ async fn run(
         };
         let (waits_for_ever, is_starved) =
             (needs_no_space(&command), given_up_at.is_some_and(|at| at <= Instant::now()));
-        if is_starved || has_lost_access(&feed.directory().read(), &command) {
+        let access = access_check(Arc::clone(&feed), tenant.clone(), command.author.key_id.clone());
+        let is_cancelled = is_starved || access().is_err();
+        if is_cancelled {
             let lacks_space = is_starved && feed.version().allows(Feature::DiskRefusals);
             let id = Bytes::copy_from_slice(&id);
             let cancel = CancelOperation { id, only_own: false, lacks_space };
             command.kind = CommandKind::Cancel(Box::new(cancel));
         }
-        match client.execute(group, command).await {
+        match client.execute(group, command, (!is_cancelled).then_some(&access)).await {
             Ok(result) if result.range.is_some() => {
                 host::reached("a leader continues an operation");
                 given_up_at = None;
@@ -105,6 +106,8 @@ async fn run(
                 given_up_at.get_or_insert(Instant::now() + patience);
                 tokio::time::sleep(INTERVAL).await;
             }
+            // The next pass cancels the operation.
+            Err(ShardError::KeyRevoked) => {}
             Err(error @ ShardError::Unavailable { .. }) => return Err(deferred(error.to_string())),
             // Other errors mean that the tenant is busy or moving, or that another node leads.
             _ => return Ok(()),
@@ -112,13 +115,17 @@ async fn run(
     }
 }
 
-/// Whether the tenant of a command is disabled, or its key is revoked or has expired. A key that
-/// this node does not know yet counts as valid.
-fn has_lost_access(directory: &Directory, command: &Command) -> bool {
-    let keys = directory.all_keys_of(&command.tenant).chain(directory.all_keys_of(""));
-    let keys: Vec<_> = keys.filter(|key| key.key_id == command.author.key_id).collect();
-    directory.tenants.get(&command.tenant).is_some_and(|tenant| !tenant.enabled)
-        || (!keys.is_empty() && !keys.iter().any(|key| key.is_valid_at(now_ms())))
+/// Fails once the tenant is disabled, or the key is revoked or has expired. A key that this node
+/// does not know yet counts as valid.
+fn access_check(feed: Arc<MetaFeed>, tenant: String, key_id: String) -> AccessCheck {
+    Arc::new(move || {
+        let directory = feed.directory().read();
+        let keys = directory.all_keys_of(&tenant).chain(directory.all_keys_of(""));
+        let keys: Vec<_> = keys.filter(|key| key.key_id == key_id).collect();
+        let has_ended = directory.tenants.get(&tenant).is_some_and(|tenant| !tenant.enabled)
+            || (!keys.is_empty() && !keys.iter().any(|key| key.is_valid_at(now_ms())));
+        if has_ended { Err(ShardError::KeyRevoked) } else { Ok(()) }
+    })
 }
 
 /// The first running operations of the shards that this node leads.

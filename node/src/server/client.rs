@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use ranch_groups::AccessCheck;
 use ranch_proto::schema::{CommandResult, Request, reply, request};
 use ranch_proto::{Command, GroupId, NodeId, ShardError};
 
@@ -35,10 +36,11 @@ impl NodeClient {
         &self,
         group: GroupId,
         command: Command,
+        access: Option<&AccessCheck>,
     ) -> Result<CommandResult, ShardError> {
         let body = Some(request::Body::Command(command));
         let request = Request { group: group.0, body, is_patient: true, ..Request::default() };
-        match self.handler.handle(Box::new(request)).await.body {
+        match self.handler.handle_with(Box::new(request), access).await.body {
             Some(reply::Body::Command(result)) => Ok(result),
             Some(reply::Body::Refusal(refusal)) => Err(refusal.into()),
             _ => Err(ShardError::Unknown { detail: "an unexpected reply".to_owned() }),

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ranch_groups::{Requester, ShardGroup};
+use ranch_groups::{AccessCheck, Requester, ShardGroup};
 use ranch_net::link::{LeaderLinks, expiry};
 use ranch_proto::command::{Policy, Sender, Tenure};
 use ranch_proto::parts::FILE_BYTES_MAX;
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tracing::Instrument as _;
 
 use super::request_trace::RequestTrace;
-use super::revocation::{check_access, check_read};
+use super::revocation::{check_access, check_at_proposal, check_read};
 use super::status::StatusReporter;
 use crate::backup_reader::BackupReader;
 use crate::calls::CallCounters;
@@ -100,13 +100,22 @@ pub(super) struct RequestHandler {
 
 impl RequestHandler {
     /// Handles a request. A refusal is a reply, too.
+    pub(super) fn handle(&self, request: Box<Request>) -> impl Future<Output = Reply> {
+        self.handle_with(request, None)
+    }
+
+    /// As [`Self::handle`]. A task that acts for a key provides the `access` check itself.
     ///
     /// The request is boxed, because each of the nested futures would hold two copies of it.
-    pub(super) async fn handle(&self, request: Box<Request>) -> Reply {
+    pub(super) async fn handle_with(
+        &self,
+        request: Box<Request>,
+        access: Option<&AccessCheck>,
+    ) -> Reply {
         let trace = RequestTrace::begin(&self.cluster, &request);
         let answer = {
             let timeline = trace.as_ref().map(|trace| &trace.timeline);
-            let requester = Requester { timeline, ..Requester::BACKGROUND };
+            let requester = Requester { access, timeline, ..Requester::BACKGROUND };
             let answer = pin!(async {
                 if request.relay {
                     Box::pin(self.answer_or_forward(request, requester)).await
@@ -262,7 +271,10 @@ impl RequestHandler {
             }
             request::Body::Command(mut command) => {
                 command.tenure.arrived = arrived;
-                pin!(self.command(group, command, call, timed)).await
+                let (key_hash, acts_for) = (request.key_hash, request.acts_for);
+                let check = check_at_proposal(&cluster.feed, key_hash, acts_for, request.key_epoch);
+                let requester = Requester { access: check.as_ref().or(timed.access), ..timed };
+                pin!(self.command(group, command, call, requester)).await
             }
             request::Body::Read(read) => {
                 let reply = pin!(self.read(group, (generation, arrived), &read, call, requester));

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use ranch_groups::AccessCheck;
 use ranch_net::tls::CertificateId;
 use ranch_proto::ShardError;
 use ranch_proto::access::Denial;
@@ -43,6 +45,20 @@ pub(super) fn check_access(
         Err(Denial::Suspended) => Err(ShardError::unavailable("the access is being revoked")),
         Err(Denial::Ended | Denial::TenantDisabled) => Err(ShardError::KeyRevoked),
     }
+}
+
+/// Repeats [`check_access`] when a command is proposed. `None` if its sender needs no check.
+pub(super) fn check_at_proposal(
+    feed: &Arc<MetaFeed>,
+    key_hash: Bytes,
+    acts_for: String,
+    epoch: u64,
+) -> Option<AccessCheck> {
+    if key_hash.is_empty() && acts_for.is_empty() {
+        return None;
+    }
+    let feed = Arc::clone(feed);
+    Some(Arc::new(move || check_access(&feed, (&key_hash, &acts_for, epoch))))
 }
 
 /// Decides again after a read, which may have waited and may show writes that follow a revocation.

@@ -1,9 +1,11 @@
 //! What a [`Proposer`](super::Proposer) needs to know about commands: how they become entries, and
 //! how each one waits for its entry.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ranch_proto::ShardError;
 use ranch_proto::timeline::SharedTimeline;
 use tokio::sync::oneshot;
 
@@ -46,6 +48,9 @@ pub trait Batching: Send + Sync + 'static {
     fn record_proposal(&self, _queued: &QueuedCommand<Self::Command>, _waited: Duration) {}
 }
 
+/// Decides whether a command's sender still has access. The proposer's task calls it.
+pub type AccessCheck = Arc<dyn Fn() -> Result<(), ShardError> + Send + Sync>;
+
 /// A command with its place in the queue.
 pub struct QueuedCommand<Command> {
     /// Boxed, because the command moves through several queues.
@@ -59,6 +64,8 @@ pub struct QueuedCommand<Command> {
     /// Time after its arrival at which the command is rejected under pressure, so that it waits at
     /// its sender instead. A distant majority extends this time.
     pub patience: Option<Duration>,
+    /// Runs just before the proposal, because access can end while the command waits.
+    pub access: Option<AccessCheck>,
     /// A client waits for this small command, and will probably send more of them.
     pub is_interactive: bool,
     /// The command may exceed the length of the queue.
@@ -84,6 +91,7 @@ impl<Command> QueuedCommand<Command> {
             arrived,
             propose_before,
             patience: None,
+            access: None,
             is_interactive: false,
             ignores_limit: false,
             leaves: None,

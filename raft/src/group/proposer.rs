@@ -288,6 +288,8 @@ impl<B: Batching> Batcher<B> {
             } else if queued.propose_before < now || self.retries.is_abandoned(&reply) {
                 host::reached("a command expires in the queue");
                 self.fail(vec![reply], &ShardError::unavailable("the command waited for too long"));
+            } else if let Some(Err(error)) = queued.access.as_ref().map(|check| check()) {
+                self.fail(vec![reply], &error);
             } else {
                 if is_leader {
                     self.batching.record_proposal(&queued, now - queued.arrived);

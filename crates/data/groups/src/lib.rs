@@ -22,6 +22,7 @@ mod shard;
 pub use admission::Admission;
 pub use meta::MetaGroup;
 pub use options::GroupOptions;
+pub use ranch_raft::group::AccessCheck;
 pub use requester::Requester;
 pub use shard::ShardGroup;
 

@@ -79,6 +79,7 @@ impl<C: EntryCodec> TenantProposer<C> {
             // Locks must also end under overload (R17). An expiry without a deadline comes from the
             // leader's own task, which has at most one in flight for each tenant.
             ignores_limit: deadline.is_none() && C::is_expiry(&command),
+            access: requester.access.cloned(),
             timeline: timeline.inspect(|it| it.enter(Phase::Admission, now)).cloned(),
             ..QueuedCommand::new(command, flow, work, now, propose_before)
         };

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ranch_proto::timeline::{Phase, SharedTimeline};
+use ranch_raft::group::AccessCheck;
 
 /// Maximum wait in a queue, unless the requester is patient. It is shorter than a router's first
 /// attempt, so that the router gets a rejection, which leaves no doubt about the outcome.
@@ -14,7 +15,7 @@ pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const REPLY_TIME: Duration = Duration::from_secs(1);
 
 /// The client or background task for which a group proposes or reads.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Requester<'a> {
     /// The weight of its tenant, relative to other tenants.
     pub weight: u32,
@@ -22,6 +23,8 @@ pub struct Requester<'a> {
     pub deadline: Option<Instant>,
     /// Until when its command stays queued, if it is patient.
     pub waits_until: Option<Instant>,
+    /// Present if its access can end while its command waits (R16).
+    pub access: Option<&'a AccessCheck>,
     /// Present if an HTTP request has caused this work.
     pub timeline: Option<&'a SharedTimeline>,
 }
@@ -29,7 +32,7 @@ pub struct Requester<'a> {
 impl Requester<'_> {
     /// A task of the node itself.
     pub const BACKGROUND: Self =
-        Self { weight: 1, deadline: None, waits_until: None, timeline: None };
+        Self { weight: 1, deadline: None, waits_until: None, access: None, timeline: None };
 
     #[must_use]
     pub fn with_weight(self, weight: u32) -> Self {

@@ -11,10 +11,11 @@ use ranch_proto::limit::Limit;
 use ranch_proto::pattern::Pattern;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
-    CancelOperation, Idempotency, ListOperations, Op, RangeOp, RangeProgress, Request, op,
-    range_op, read_reply, read_request, reply, request::Body,
+    CancelOperation, Idempotency, ListOperations, Op, PatchTenant, RangeOp, RangeProgress, Request,
+    meta_command::Action, op, patch_tenant::Field, range_op, read_reply, read_request, reply,
+    request::Body,
 };
-use ranch_proto::{Command, CommandKind, Coordinate, Directory, GroupId, NodeId};
+use ranch_proto::{Command, CommandKind, Coordinate, Directory, GroupId, NodeId, ShardError};
 use ranch_sim::cluster::Host;
 
 use crate::optional_work::wait_until_led_by;
@@ -318,6 +319,27 @@ fn a_router_sends_a_write_only_once_while_it_waits_for_a_job() {
         Box::pin(during_long_job(ranch, &tenant, append())).await;
         assert_eq!(attempts.load(Relaxed), 1);
         assert_eq!(ranch.read(&tenant).await, "first;x;x;");
+    });
+}
+
+/// R16: the write arrives while its tenant is enabled.
+#[test]
+fn a_waiting_write_is_refused_if_its_access_ends_meanwhile() {
+    simulate(async |ranch| {
+        restart_with_limit(ranch, Limit::StepWork, 1).await;
+        let (tenant, leader) = ranch.first_tenant().await;
+        let (id, fields) = (tenant.id.to_string(), vec![Field::Enabled.into()]);
+        let write = Request { is_patient: true, acts_for: id.clone(), ..tenant.append("late;") };
+        let disable = async {
+            tokio::time::sleep(BRIEFLY / 4).await;
+            let patch = PatchTenant { id, fields, values: None };
+            Box::pin(ranch.propose(Action::PatchTenant(patch))).await;
+        };
+        let refused = async {
+            let (answer, ()) = tokio::join!(ranch.ask(leader, write), disable);
+            assert!(matches!(answer, Err(ShardError::KeyRevoked)), "{answer:?}");
+        };
+        Box::pin(during_long_job(ranch, &tenant, refused)).await;
     });
 }
 
