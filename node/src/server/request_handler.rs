@@ -290,7 +290,12 @@ impl RequestHandler {
             }
             request::Body::PendingCalls(pending) => self.pending_calls(group, &pending, call),
             request::Body::Meta(command) => Box::pin(self.meta_command(*command, timed)).await,
-            request::Body::Members(_) => Box::pin(self.members(group)).await,
+            // A router's probe, which only asks whether a majority follows this leader.
+            request::Body::Members(false) => {
+                let core = self.groups.core(group).ok_or(ShardError::NoReplica)?;
+                Box::pin(core.confirm_majority()).await.map(|()| reply::Body::Pong(true))
+            }
+            request::Body::Members(true) => Box::pin(self.members(group)).await,
             request::Body::TransferLeadership(request) => {
                 let reply = Box::pin(self.leaderships.handle(group, request)).await;
                 reply.map(reply::Body::TransferLeadership)

@@ -117,7 +117,7 @@ impl Barrier {
     }
 
     /// Waits for a round that begins after this call.
-    async fn wait_for_round(&self) -> Result<u64, ShardError> {
+    pub(super) async fn wait_for_round(&self) -> Result<u64, ShardError> {
         let (waiter, confirmed) = oneshot::channel();
         self.queue.try_send(waiter).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ShardError::Overloaded {

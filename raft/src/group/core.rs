@@ -295,10 +295,25 @@ impl<M: StateMachine> Core<M> {
     /// # Errors
     /// As [`Core::read_barrier`].
     pub async fn confirm_leadership(&self) -> Result<(), ShardError> {
+        self.confirm_with(self.barrier.wait_for_committed()).await
+    }
+
+    /// As [`Core::confirm_leadership`], but does not wait until the committed entries are applied.
+    ///
+    /// # Errors
+    /// As [`Core::read_barrier`].
+    pub async fn confirm_majority(&self) -> Result<(), ShardError> {
+        self.confirm_with(self.barrier.wait_for_round()).await
+    }
+
+    async fn confirm_with<T>(
+        &self,
+        votes: impl Future<Output = Result<T, ShardError>>,
+    ) -> Result<(), ShardError> {
         self.wake().await;
         // Callers go on to wait for this leader's entries, so its appends must get through too.
         let heartbeats = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        let (confirmed, answered) = tokio::join!(self.barrier.wait_for_committed(), heartbeats);
+        let (confirmed, answered) = tokio::join!(votes, heartbeats);
         confirmed?;
         answered.map(drop).map_err(|_| ShardError::unavailable("no majority answers the leader"))
     }

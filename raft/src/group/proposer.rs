@@ -247,7 +247,7 @@ impl<B: Batching> Batcher<B> {
     }
 
     /// Finds out whether waiting commands may be proposed, and rejects those that have waited for
-    /// too long.
+    /// too long. A replica that does not lead rejects all of them.
     async fn check_pressure(&mut self) {
         self.pressure = Pressure {
             backlog: self.update_backlog(),
@@ -260,14 +260,17 @@ impl<B: Batching> Batcher<B> {
             let _ = self.core.raft().trigger().heartbeat().await;
         }
         let (round_trip, now) = (self.core.majority_round_trip(), Instant::now());
+        let not_leader = self.core.next_entry().err();
         let expired = self.waiting.remove_expired(|(queued, caller)| {
             let is_overdue = |patience| now - queued.arrived > stretch(patience, round_trip);
             // Nobody accounts for the memory of an abandoned command.
             let must_leave = |patience| is_overdue(patience) || self.retries.is_abandoned(caller);
-            queued.patience.is_some_and(must_leave) || queued.propose_before < now
+            not_leader.is_some()
+                || queued.patience.is_some_and(must_leave)
+                || queued.propose_before < now
         });
         let callers = expired.into_iter().map(|(_, caller)| caller).collect();
-        self.fail(callers, &overloaded(self.core.group()));
+        self.fail(callers, &not_leader.unwrap_or_else(|| overloaded(self.core.group())));
     }
 
     /// Proposes the commands of the next entry, except those that must be rejected.

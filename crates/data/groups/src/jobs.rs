@@ -208,7 +208,7 @@ impl Jobs {
         requester: Requester<'_>,
         turn: impl Future<Output = T>,
     ) -> Result<T, ShardError> {
-        let (mut turn, mut memory) = (pin!(turn), None);
+        let (mut turn, mut memory) = (pin!(self.core.while_leading(turn)), None);
         let is_patient = requester.waits_until.is_some() && !command.is_expiry();
         loop {
             if let [op] = command.ops()
@@ -218,7 +218,7 @@ impl Jobs {
                 self.queue.note_renewal(&command.tenant, op);
             }
             if let Ok(turn) = timeout(requester.patience().min(BRIEF_WAIT), &mut turn).await {
-                return Ok(turn);
+                return turn;
             }
             if !is_patient || requester.patience().is_zero() || !self.can_finish_jobs() {
                 return Err(self.busy());

@@ -98,7 +98,8 @@ impl<C: EntryCodec> TenantProposer<C> {
         let debtor = if is_of_job { tenant } else { tenant.sibling() };
         let _memory = self.admission.reserve_memory(flow, size)?;
         let paid = if slowdown.is_some() && !is_awaited {
-            Box::pin(self.brake.pass(debtor, work, current_slowdown, requester.patience())).await?;
+            let passed = self.brake.pass(debtor, work, current_slowdown, requester.patience());
+            Box::pin(self.core.while_leading(passed)).await??;
             queued.arrived = Instant::now();
             work
         } else {
@@ -107,10 +108,8 @@ impl<C: EntryCodec> TenantProposer<C> {
         let began = queued.arrived;
         queued.patience = (is_of_tenant && !is_small).then(|| requester.patience());
         let turn = if is_bulk {
-            Some(
-                Box::pin(self.admission.writes.take(flow, work, pace, requester.patience()))
-                    .await?,
-            )
+            let turn = self.admission.writes.take(flow, work, pace, requester.patience());
+            Some(Box::pin(self.core.while_leading(turn)).await??)
         } else {
             None
         };

@@ -212,8 +212,8 @@ impl ShardGroup {
                 }
                 Some(obstacle) if Instant::now() < answer_at => {
                     requester.enter(Phase::Job);
-                    let ended = self.wait_for(tenant, obstacle);
-                    // After a timeout, the obstacle is found again.
+                    let ended = self.0.core.while_leading(self.wait_for(tenant, obstacle));
+                    // After a timeout or a change of leader, the obstacle is determined again.
                     let _ = tokio::time::timeout_at(answer_at.into(), ended).await;
                 }
                 // An outdated leader would miss that the operation has begun, or that it could.

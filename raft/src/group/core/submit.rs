@@ -1,5 +1,8 @@
 //! Submits entries to openraft in such a way that no entry takes effect after a read has missed it.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::ClientWriteError;
@@ -12,6 +15,10 @@ use crate::group::pending_proposals::PendingWrite;
 use crate::responder::Responder;
 use crate::state_machine::StateMachine;
 use crate::types::{LeaderId, Proposal, TypeConfig};
+
+/// Interval at which a waiting command checks whether this replica still leads. Watching the
+/// metrics instead would wake every waiting command for every entry.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(in crate::group) type WriteResult = Result<ClientWriteResponse<TypeConfig>, ShardError>;
 
@@ -51,8 +58,22 @@ impl<M: StateMachine> Core<M> {
         })
     }
 
+    /// Lets a command `wait` for something before its proposal.
+    ///
+    /// # Errors
+    /// [`ShardError::NotLeader`] soon after this replica has stopped leading.
+    pub async fn while_leading<T>(&self, wait: impl Future<Output = T>) -> Result<T, ShardError> {
+        let mut wait = pin!(wait);
+        loop {
+            if let Ok(done) = tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut wait).await {
+                return Ok(done);
+            }
+            self.next_entry()?;
+        }
+    }
+
     /// The leadership of this replica, and the lowest index that its next entry can get.
-    fn next_entry(&self) -> Result<(LeaderId, u64), ShardError> {
+    pub(in crate::group) fn next_entry(&self) -> Result<(LeaderId, u64), ShardError> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state == ServerState::Leader {

@@ -25,8 +25,16 @@ const LAG_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct AppliedIndexes {
     groups: RwLock<Vec<Option<Known>>>,
-    /// The leader that has last answered a probe, and when. All waiting requests share it.
-    confirmed: RwLock<BTreeMap<GroupId, (NodeId, Instant)>>,
+    /// All requests that wait for a leader share its probes.
+    probes: RwLock<BTreeMap<(GroupId, NodeId), Probes>>,
+}
+
+#[derive(Debug, Default)]
+struct Probes {
+    /// When the last one began.
+    began: Option<Instant>,
+    /// When the node last answered one as the leader.
+    confirmed: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,13 +65,24 @@ impl AppliedIndexes {
     /// Whether a reply within this time has shown new entries, or a probe that `node` leads.
     pub(super) fn has_led_within(&self, group: GroupId, node: NodeId, time: Duration) -> bool {
         let advanced = self.known(group).and_then(|known| known.advanced);
-        let confirmed = self.confirmed.read().get(&group).filter(|it| it.0 == node).map(|it| it.1);
+        let confirmed = self.probes.read().get(&(group, node)).and_then(|it| it.confirmed);
         advanced.max(confirmed).is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Records that a probe begins. Returns `false` if another one has begun within the `interval`.
+    pub(super) fn begin_probe(&self, group: GroupId, node: NodeId, interval: Duration) -> bool {
+        let mut probes = self.probes.write();
+        let began = &mut probes.entry((group, node)).or_default().began;
+        let is_due = began.is_none_or(|at| at.elapsed() >= interval);
+        if is_due {
+            *began = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Records that a node has answered a probe as the group's leader.
     pub(super) fn confirm_leader(&self, group: GroupId, node: NodeId) {
-        self.confirmed.write().insert(group, (node, Instant::now()));
+        self.probes.write().entry((group, node)).or_default().confirmed = Some(Instant::now());
     }
 
     /// Records a reply that reflects `index`.
@@ -116,6 +135,18 @@ mod tests {
         applied.forget(group);
         applied.learn(group, 5, Instant::now());
         assert_eq!(applied.get(group), Some(5));
+    }
+
+    #[test]
+    fn requests_share_the_probes_of_each_node() {
+        let (applied, group, long) =
+            (AppliedIndexes::default(), GroupId(3), Duration::from_hours(1));
+        let begun = [1, 1, 2].map(|node| applied.begin_probe(group, NodeId(node), long));
+        assert_eq!(begun, [true, false, true]);
+        assert!(!applied.has_led_within(group, NodeId(1), long), "no probe is answered yet");
+        applied.confirm_leader(group, NodeId(1));
+        applied.confirm_leader(group, NodeId(2));
+        assert!(applied.has_led_within(group, NodeId(1), long), "its rejections may still arrive");
     }
 
     #[test]

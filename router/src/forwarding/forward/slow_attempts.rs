@@ -23,6 +23,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const PROBE_DELAY: Duration = Duration::from_millis(500);
 /// Interval at which an overdue small command checks its leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Time for which a former leader may take to reject the commands that it has not proposed. Without
+/// that rejection, their outcome is unknown.
+const REJECTION_TIME: Duration = Duration::from_millis(200);
 /// The slowest replication for which a command is awaited, in bytes per millisecond.
 const BYTES_PER_MS_MIN: u64 = 16;
 
@@ -71,6 +74,7 @@ impl<S: Shards> Forward<S> {
             {
                 tokio::time::sleep(PROBE_INTERVAL).await;
             }
+            self.wait_for_rejection(node).await;
             ShardError::Unknown { detail: "no reply before the deadline".to_owned() }
         };
         tokio::select! {
@@ -103,24 +107,31 @@ impl<S: Shards> Forward<S> {
         }
     }
 
-    /// Completes from `until` on, as soon as the node has a successor, or has not shown for about a
-    /// second that it leads. Replies with new entries show that, and so do probes.
+    /// Completes from `until` on, shortly after the node has a successor, or when it has not shown
+    /// for about a second that it leads. Replies with new entries show that, and so do probes.
     async fn while_leading(&self, node: NodeId, group: GroupId, until: Instant) {
         let round_trip = self.shards.round_trip_max(node).unwrap_or_default();
         let silence_max = stretch(FIRST_ATTEMPT_TIMEOUT, round_trip);
-        let watching = async {
+        let replaced = async {
+            while self.shards.leaders().leader(group).is_none_or(|it| it == node) {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+            self.wait_for_rejection(node).await;
             tokio::time::sleep_until(until.into()).await;
-            while self.shards.leaders().leader(group).is_none_or(|it| it == node)
-                && self.applied.has_led_within(group, node, silence_max)
-            {
+        };
+        let silent = async {
+            tokio::time::sleep_until(until.into()).await;
+            while self.applied.has_led_within(group, node, silence_max) {
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
         let probing = async {
-            // A leader answers this only after a majority has confirmed it.
-            let probe = super::request(group, request::Body::Members(true));
+            // A leader answers this only after a majority has confirmed it. A node of 0.9.0 ignores
+            // the `false` and also waits for its state machine, but rejects commands sooner anyway.
+            let probe = super::request(group, request::Body::Members(false));
             loop {
                 if !self.applied.has_led_within(group, node, PROBE_INTERVAL)
+                    && self.applied.begin_probe(group, node, PROBE_INTERVAL)
                     && self.answers(node, probe.clone()).await
                 {
                     self.applied.confirm_leader(group, node);
@@ -130,9 +141,14 @@ impl<S: Shards> Forward<S> {
         };
         tokio::select! {
             biased;
-            () = watching => {}
+            () = replaced => {}
+            () = silent => {}
             () = probing => {}
         }
+    }
+
+    async fn wait_for_rejection(&self, node: NodeId) {
+        tokio::time::sleep(REJECTION_TIME + self.shards.round_trip(node).unwrap_or_default()).await;
     }
 
     /// Whether a relay still answers, or a leader still leads.
