@@ -371,7 +371,7 @@ impl Job {
         let command = Command::request(&self.tenant, CommandKind::Vectors(Box::new(vectors)));
         let mut command = command.for_generation(admission.generation);
         command.tenure.arrived = Some(admission.arrived).filter(|arrived| *arrived > 0);
-        let requester = Requester::BACKGROUND.with_weight(admission.weight);
+        let requester = Requester::BACKGROUND.with_weight(admission.weight).patient(None);
         let result = self.shard.propose(command, requester).await?;
         match &result.results[..] {
             [only] if only.status() == OpStatus::OpOk => Ok(()),

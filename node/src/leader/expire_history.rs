@@ -7,6 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use ranch_groups::{Requester, ShardGroup};
 use ranch_platform::host;
 use ranch_proto::directory::TenantKind;
@@ -27,6 +29,8 @@ const RECHECK_MS: u64 = 10 * 60_000;
 const RECHECK_MIN_MS: u64 = 5_000;
 /// Maximum commands for one tenant in a round, so that the other shards get their turn.
 const PASSES_MAX: usize = 8;
+/// Maximum tenants of a shard whose commands wait concurrently.
+const CONCURRENT_MAX: usize = 4;
 
 /// The retentions that differ from the default, in milliseconds.
 #[derive(Default)]
@@ -146,7 +150,7 @@ async fn expire(
     Ok(count)
 }
 
-/// Proposes the commands that `find` returns, one at a time. Returns their number.
+/// Proposes the commands that `find` returns, one at a time for each tenant. Returns their number.
 pub(super) async fn propose_due(
     shard: &ShardGroup,
     find: impl FnOnce(&ShardReader) -> Result<Vec<Command>, ReadError> + Send + 'static,
@@ -156,19 +160,29 @@ pub(super) async fn propose_due(
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?
         .map_err(|error| ShardError::unavailable(error.to_string()))?;
-    let (mut outcome, mut busy) = (Ok(commands.len()), None);
-    for command in commands {
-        let tenant = Some(command.tenant.clone());
-        if tenant == busy {
-            continue;
+    let (mut outcome, mut tenants) = (Ok(commands.len()), FuturesUnordered::new());
+    let mut waiting = commands.chunk_by(|first, second| first.tenant == second.tenant);
+    loop {
+        while tenants.len() < CONCURRENT_MAX
+            && let Some(commands) = waiting.next()
+        {
+            tenants.push(propose_in_order(shard, commands));
         }
-        match shard.propose(command, Requester::BACKGROUND).await {
+        match tenants.next().await {
+            None => return outcome,
             // A tenant that is busy or moving must not keep the others from their turns.
-            Err(error @ (ShardError::Overloaded { .. } | ShardError::Moving { .. })) => {
-                (outcome, busy) = (Err(error), tenant);
+            Some(Err(error @ (ShardError::Overloaded { .. } | ShardError::Moving { .. }))) => {
+                outcome = Err(error);
             }
-            result => drop(result?),
+            Some(result) => result?,
         }
     }
-    outcome
+}
+
+/// Proposes a tenant's commands. They are patient, or they would never outwait its clients' writes.
+async fn propose_in_order(shard: &ShardGroup, commands: &[Command]) -> Result<(), ShardError> {
+    for command in commands {
+        shard.propose(command.clone(), Requester::BACKGROUND.patient(None)).await?;
+    }
+    Ok(())
 }

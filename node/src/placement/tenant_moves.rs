@@ -203,13 +203,14 @@ pub(crate) async fn propose_step(
     moves: &MoveReports,
     shard: ShardGroup,
     command: Command,
+    requester: Requester<'_>,
 ) -> Result<reply::Body, ShardError> {
     let step = if let CommandKind::MoveStep(it) = &command.kind { it.step.as_ref() } else { None };
     let step = step.ok_or_else(|| ShardError::invalid("a move without a step"))?;
     let frees_space =
         matches!(step, Step::Release(_) | Step::Resume(_) | Step::Discard(_) | Step::Reopen(_));
     shortages.admit(shard.core().group(), || frees_space)?;
-    let mut result = shard.propose(command, Requester::BACKGROUND).await?;
+    let mut result = shard.propose(command, requester).await?;
     result.has_clients = moves.clients.are_active(Instant::now());
     Ok(reply::Body::Command(result))
 }

@@ -282,7 +282,9 @@ impl RequestHandler {
             }
             request::Body::MoveStep(command) => {
                 let (moves, shard) = (&self.tenant_moves, self.healthy_shard(group)?);
-                Box::pin(tenant_moves::propose_step(&self.shortages, moves, shard, command)).await
+                let reply =
+                    tenant_moves::propose_step(&self.shortages, moves, shard, command, timed);
+                Box::pin(reply).await
             }
             request::Body::HashTenantRows(range) => {
                 let store = &self.storage.store;

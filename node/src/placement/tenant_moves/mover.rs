@@ -18,7 +18,7 @@ use super::{MoverHandles, step_command};
 
 /// Time for which a step is repeated, so that it survives an election.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time for one request to a leader.
+/// Maximum time for one request to another leader than the source's.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two requests of a step.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -208,15 +208,23 @@ impl Mover {
     ) -> Result<reply::Body, MoveError> {
         let MoverHandles { cluster, client, .. } = &*self.handles;
         let (leaders, deadline) = (cluster.leaders.table(), Instant::now() + STEP_TIMEOUT);
-        let request = Request { group: group.0, body: Some(body), ..Request::default() };
+        // At the source, a step queues behind its tenant's commands, and must outwait them.
+        let is_source = group.0 == self.record.from;
+        let request = Request {
+            group: group.0,
+            body: Some(body),
+            is_patient: is_source,
+            ..Request::default()
+        };
         loop {
             if !self.source.core().is_leader() {
                 return Err(MoveError::Superseded);
             }
-            let leader = (group.0 == self.record.from).then_some(cluster.node);
+            let leader = is_source.then_some(cluster.node);
             let any_replica = || fastrand::choice(cluster.directory().nodes_of(group));
             let node = leader.or_else(|| leaders.leader(group)).or_else(any_replica);
-            let until = deadline.min(Instant::now() + REQUEST_TIMEOUT);
+            let until =
+                if is_source { deadline } else { deadline.min(Instant::now() + REQUEST_TIMEOUT) };
             let calling = client.call(node.unwrap_or(cluster.node), request.clone(), until);
             let source = match Box::pin(calling).await {
                 Ok(body) => return Ok(body),
