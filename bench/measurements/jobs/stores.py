@@ -9,7 +9,6 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from subprocess import CalledProcessError
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import Any, Self
 
@@ -197,8 +196,11 @@ class RanchStore(Store):
     def has_version(self, path: str, revision: str) -> bool:
         try:
             self.connect().send(f"read/{path}?at={revision}")
-        except RuntimeError:
-            return False
+        except RuntimeError as error:
+            # There was no such scroll, or the history no longer has it.
+            if error.args[0].startswith((b"HTTP/1.1 404", b"HTTP/1.1 410")):
+                return False
+            raise
         return True
 
     def move(self, targets: Texts) -> None:
@@ -324,11 +326,10 @@ class GitStore(Store):
         return dict.fromkeys(paths, self._head())
 
     def has_version(self, path: str, revision: str) -> bool:
-        try:
-            self.git(Cost(), "cat-file", "-e", f"{revision}:{path}")
-        except CalledProcessError:
-            return False
-        return True
+        # Only in this mode does git tell a missing object from a failure.
+        name = self.root / ".git/wanted"
+        name.write_text(f"{revision}:{path}\n")
+        return not self.git(Cost(), "cat-file", "--batch-check", source=name).endswith(" missing\n")
 
     def move(self, targets: Texts) -> None:
         super().move(targets)
