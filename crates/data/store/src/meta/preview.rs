@@ -49,8 +49,11 @@ impl MetaPreview {
         self.first_results.begin_entry(id.index, entry.stamp_ms, &mut unwritten)?;
         for command in entry.commands {
             let Some(request_id) = RequestId::from_slice(&command.request_id) else { continue };
-            if self.dedup.find(&request_id)?.is_some() {
-                continue;
+            match self.dedup.find(&request_id) {
+                // The state machine runs meanwhile, and may have forgotten the id and its row.
+                Ok(None) | Err(StateError::Row { .. }) => {}
+                Ok(Some(_)) => continue,
+                Err(error) => return Err(error),
             }
             let first = command.idempotency.as_ref().map(|it| self.first_results.find(it));
             let first = first.transpose()?.flatten();

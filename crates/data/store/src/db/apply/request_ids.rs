@@ -184,7 +184,7 @@ impl<A: Answer> RequestIds<A> {
         Ok(loaded)
     }
 
-    /// The first answer to a command, if it is remembered.
+    /// The first answer to a command, if it is remembered. Fails if its row is missing or damaged.
     pub(crate) fn find(&self, id: &RequestId) -> Result<Option<A>, StateError> {
         if let Some((_, answer)) = self.current.iter().rfind(|(other, _)| other == id) {
             return Ok(Some(answer.clone()));
@@ -206,9 +206,7 @@ impl<A: Answer> RequestIds<A> {
             row.as_slice()
         } else {
             stored = self.store.get(&keys::dedup(self.group, index))?;
-            // A preview runs beside the state machine, which may have deleted the row since.
-            let Some(row) = stored.as_deref() else { return Ok(None) };
-            row
+            stored.as_deref().ok_or(MALFORMED)?
         };
         let mut found = None;
         let compare = |other, answer| {
@@ -363,5 +361,10 @@ mod tests {
         assert_eq!(found(&RequestIds::load(&store, group).unwrap()), found(&ids));
         ids.forget_oldest(&mut ApplyBatch::default());
         assert_eq!(found(&ids), [None, second], "the deletion is not written yet");
+
+        let mut damage = ApplyBatch::default();
+        damage.delete(keys::dedup(group, 1 << 40));
+        damage.write(&store, group, &nothing_applied()).unwrap();
+        assert!(ids.find(&twins[1]).is_err(), "a lost row must not make its id new");
     }
 }
