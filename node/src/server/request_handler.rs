@@ -280,24 +280,15 @@ impl RequestHandler {
                 let reply = pin!(self.read(group, (generation, arrived), &read, call, requester));
                 check_read(&cluster.feed, sender, &read.tenant, reply.await?)
             }
-            request::Body::MoveStep(command) => {
-                let (moves, shard) = (&self.tenant_moves, self.healthy_shard(group)?);
-                let reply =
-                    tenant_moves::propose_step(&self.shortages, moves, shard, command, timed);
-                Box::pin(reply).await
-            }
+            request::Body::MoveStep(step) => Box::pin(self.move_step(group, step, timed)).await,
             request::Body::HashTenantRows(range) => {
                 let store = &self.storage.store;
                 Box::pin(tenant_moves::hash_rows(groups, store, group, range)).await
             }
             request::Body::PendingCalls(pending) => self.pending_calls(group, &pending, call),
             request::Body::Meta(command) => Box::pin(self.meta_command(*command, timed)).await,
-            // A router's probe, which only asks whether a majority follows this leader.
-            request::Body::Members(false) => {
-                let core = self.groups.core(group).ok_or(ShardError::NoReplica)?;
-                Box::pin(core.confirm_majority()).await.map(|()| reply::Body::Pong(true))
-            }
             request::Body::Members(true) => Box::pin(self.members(group)).await,
+            request::Body::Members(false) => Box::pin(self.answer_probe(group)).await,
             request::Body::TransferLeadership(request) => {
                 let reply = Box::pin(self.leaderships.handle(group, request)).await;
                 reply.map(reply::Body::TransferLeadership)
@@ -327,8 +318,7 @@ impl RequestHandler {
                 Box::pin(plan).await.map(reply::Body::Recover)
             }
             request::Body::Export(request) => {
-                let reply = Box::pin(self.backups.handle(group, request)).await;
-                reply.map(reply::Body::Export)
+                Box::pin(self.backups.handle(group, request)).await.map(reply::Body::Export)
             }
         }
     }
@@ -575,6 +565,22 @@ impl RequestHandler {
             )));
         }
         Ok(())
+    }
+
+    async fn move_step(
+        &self,
+        group: GroupId,
+        step: Command,
+        requester: Requester<'_>,
+    ) -> HandlerResult {
+        let (moves, shard) = (&self.tenant_moves, self.healthy_shard(group)?);
+        tenant_moves::propose_step(&self.shortages, moves, shard, step, requester).await
+    }
+
+    /// Tells a router whose command waits here that a majority still follows this leader.
+    async fn answer_probe(&self, group: GroupId) -> HandlerResult {
+        let core = self.groups.core(group).ok_or(ShardError::NoReplica)?;
+        core.confirm_majority().await.map(|()| reply::Body::Pong(true))
     }
 
     /// The members of a group that this node leads.
