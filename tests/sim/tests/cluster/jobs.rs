@@ -328,7 +328,7 @@ fn a_waiting_write_is_refused_if_its_access_ends_meanwhile() {
     simulate(async |ranch| {
         restart_with_limit(ranch, Limit::StepWork, 1).await;
         let (tenant, leader) = ranch.first_tenant().await;
-        let (id, fields) = (tenant.id.to_string(), vec![Field::Enabled.into()]);
+        let (id, fields) = (tenant.id.clone(), vec![Field::Enabled.into()]);
         let write = Request { is_patient: true, acts_for: id.clone(), ..tenant.append("late;") };
         let disable = async {
             tokio::time::sleep(BRIEFLY / 4).await;
