@@ -93,7 +93,8 @@ impl Https {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client uses plain HTTP"));
         }
         // A client's connection is not read ahead, because the router peeks at its socket.
-        let stream = BufReader::with_capacity(0, stream);
+        // Every read bypasses a buffer of one byte.
+        let stream = BufReader::with_capacity(1, stream);
         let agreed = TlsAcceptor::from(Arc::clone(&self.config)).accept(stream).await?;
         Ok(tls_stream(TlsStream::from(agreed)))
     }

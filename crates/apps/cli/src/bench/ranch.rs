@@ -217,7 +217,7 @@ async fn connect(
     let stream = match &router.tls {
         None => plain_stream(stream),
         Some((tls, name)) => {
-            let unbuffered = BufReader::with_capacity(0, stream);
+            let unbuffered = BufReader::with_capacity(1, stream);
             tls_stream(tls.connect(name.clone(), unbuffered).await?.into())
         }
     };
