@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -31,6 +31,8 @@ const RECHECK_MIN_MS: u64 = 5_000;
 const PASSES_MAX: usize = 8;
 /// Maximum tenants of a shard whose commands wait concurrently.
 const CONCURRENT_MAX: usize = 4;
+/// Duration of a command from which its tenant counts as busy.
+const LONG_WAIT: Duration = Duration::from_millis(750);
 
 /// The retentions that differ from the default, in milliseconds.
 #[derive(Default)]
@@ -156,10 +158,11 @@ pub(super) async fn propose_due(
     find: impl FnOnce(&ShardReader) -> Result<Vec<Command>, ReadError> + Send + 'static,
 ) -> Result<usize, ShardError> {
     let reader = shard.reader().clone();
-    let commands = host::spawn_blocking(move || find(&reader))
+    let mut commands = host::spawn_blocking(move || find(&reader))
         .await
         .map_err(|error| ShardError::unavailable(error.to_string()))?
         .map_err(|error| ShardError::unavailable(error.to_string()))?;
+    commands.sort_by(|first, second| first.tenant.cmp(&second.tenant));
     let (mut outcome, mut tenants) = (Ok(commands.len()), FuturesUnordered::new());
     let mut waiting = commands.chunk_by(|first, second| first.tenant == second.tenant);
     loop {
@@ -180,9 +183,14 @@ pub(super) async fn propose_due(
 }
 
 /// Proposes a tenant's commands. They are patient, or they would never outwait its clients' writes.
+/// After a long wait, the rest is left to the next round, so that other shards get their turn.
 async fn propose_in_order(shard: &ShardGroup, commands: &[Command]) -> Result<(), ShardError> {
     for command in commands {
+        let began = Instant::now();
         shard.propose(command.clone(), Requester::BACKGROUND.patient(None)).await?;
+        if began.elapsed() > LONG_WAIT {
+            return Err(ShardError::Overloaded { detail: "a tenant is busy".to_owned() });
+        }
     }
     Ok(())
 }
