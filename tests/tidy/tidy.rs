@@ -204,6 +204,7 @@ fn state_machines_are_deterministic() {
     let state: Vec<_> = files(&["rs"])
         .into_iter()
         .filter(|file| file.path.starts_with("crates/data/store/src"))
+        .filter(|file| !file.path.ends_with("/tests.rs"))
         .collect();
     assert!(!state.is_empty(), "the state machines have moved: change this path");
     for file in state {

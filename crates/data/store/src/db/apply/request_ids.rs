@@ -21,9 +21,11 @@ use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
 use crate::keys;
 
-/// Number of lists among which the ids are divided. A busy shard has 350,000 ids, so each list
-/// stays below a capacity of 128. Each new id is compared with its whole list.
+/// Number of lists among which the ids are divided. A busy shard has 350,000 ids. Each new id is
+/// compared with its whole list.
 const LISTS: usize = 4_096;
+/// Maximum ids by which a list grows. With doubling, rare peaks would enlarge all lists over days.
+const GROWTH_MAX: usize = 16;
 /// Bits of an id's hash that its list stores. With full lists, one of 200,000 new ids costs a read.
 const HASH_BITS: u32 = 24;
 const HASH_MASK: u64 = (1 << HASH_BITS) - 1;
@@ -262,6 +264,9 @@ impl<A: Answer> RequestIds<A> {
             let (list, hash) = list_and_hash(&id);
             let items = &mut self.lists[list];
             while items.pop_front_if(|item| self.entries.index_of(*item).is_none()).is_some() {}
+            if items.len() == items.capacity() {
+                items.reserve_exact(items.len().clamp(4, GROWTH_MAX));
+            }
             items.push_back(index << HASH_BITS | hash);
         }
     }

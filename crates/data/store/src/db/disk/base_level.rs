@@ -27,7 +27,7 @@ const LARGE_BASE_LEVEL_BYTES: u64 = 128 << 20;
 /// Size of the blocks of a write buffer, which is `RocksDB`'s default. glibc returns them to the
 /// kernel after each flush.
 const RETURNED_BLOCK_BYTES: usize = 1 << 20;
-/// The same for a buffer that has grown under sustained load. glibc reuses blocks of this size,
+/// The same for a buffer that has doubled under sustained load. glibc reuses blocks of this size,
 /// which saves a page fault for every two writes.
 const REUSED_BLOCK_BYTES: usize = 512 << 10;
 /// Rows written between two adjustments, which are a second apart, from which a database is busy.
@@ -113,7 +113,8 @@ impl StateStore {
                 Size::Tight | Size::Small | Size::Normal => self.options.write_buffer_bytes,
                 Size::Large => self.options.write_buffer_bytes_max(),
             };
-            let is_enlarged = buffer_bytes > self.options.write_buffer_bytes;
+            // Only a node with memory to spare can afford the blocks that glibc keeps.
+            let is_enlarged = buffer_bytes >= 2 * self.options.write_buffer_bytes;
             let block_bytes = if is_enlarged { REUSED_BLOCK_BYTES } else { RETURNED_BLOCK_BYTES };
             let block_bytes = block_bytes.min(buffer_bytes / 8);
             let set = self.db().set_options(&[

@@ -29,9 +29,9 @@ const BYTES_MAX: usize = 4 << 20;
 /// A batch is also written once its rows alone have this size, so that they rarely outgrow
 /// [`RESERVED_BYTES`].
 const ROW_BYTES_MAX: usize = 256 << 10;
-/// Initial capacity of a batch, in bytes. A batch that grows row by row copies its bytes about twice
-/// more. From 1 MiB, glibc would map new memory for each batch, and the page faults would take a
-/// sixth of an upload's CPU time.
+/// Initial capacity of a batch, in bytes. A batch that grows row by row copies its bytes about
+/// twice more. From 1 MiB, glibc would map new memory for each batch, and the page faults would
+/// take a sixth of an upload's CPU time.
 const RESERVED_BYTES: usize = 1_000 << 10;
 /// Size of an entry or a batch that can have thousands of operations, in bytes.
 pub(crate) const SLOW_BYTES: usize = 128 << 10;
