@@ -1,4 +1,4 @@
-"""Compare the rates and CPU times of builds closely enough to show a change of 3 %.
+"""Compare the rates and CPU times of builds closely enough to show 3 % more CPU time.
 
 The speed of a shared machine changes within seconds. So all clusters keep their load generator for
 a whole round, and the generators take turns of a fifth of a second. The layout of tenants and files
@@ -24,7 +24,7 @@ import time
 from argparse import ArgumentParser, Namespace
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from itertools import count, product
+from itertools import product
 from operator import sub, truediv
 from typing import Any, NamedTuple
 
@@ -94,11 +94,10 @@ def measure(ranches: dict[str, Ranch], load: Load) -> dict[str, Result]:
         requests = {name: answered(it, load.mode) for name, it in ranches.items()}
         before = {name: processor_times(it) for name, it in ranches.items()}
         running_s = dict.fromkeys(ranches, 0.0)
-        for number in count():
-            for name in list(benches)[:: -1 if number % 2 else 1]:
-                running_s[name] += take_turn(benches[name])
-            if min(running_s.values()) >= load.seconds:
-                break
+        while min(running_s.values()) < load.seconds:
+            # No build gets two turns in a row, because the second would have warm CPU caches.
+            for name, bench in benches.items():
+                running_s[name] += take_turn(bench)
         used = {name: map(sub, processor_times(it), before[name]) for name, it in ranches.items()}
         results = {}
         for name, ranch in ranches.items():
