@@ -159,7 +159,8 @@ impl RowCache {
     }
 }
 
-/// Whether a range may contain body rows. Most ranges lie within one other kind of one group.
+/// Whether a range may contain body rows. It has none if both ends are in the same group, and have
+/// the same kind of key, which is not a body.
 fn may_have_bodies(low: &[u8], high: &[u8]) -> bool {
     !matches!(
         (keys::read_head(low), keys::read_head(high)),
