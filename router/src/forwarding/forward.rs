@@ -184,6 +184,9 @@ impl<S: Shards> Forward<S> {
             }
             return Box::pin(self.staged(location, command)).await;
         }
+        if staged::is_slow_to_decode(&command) {
+            return Box::pin(self.staged(location, command)).await;
+        }
         command.retry.sent_after = Some(self.sent_after(location.shard).await);
         let body = request::Body::Command(command);
         match self.send(location, body, RequestKind::Write, self.deadline).await? {

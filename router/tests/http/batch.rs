@@ -58,6 +58,20 @@ async fn a_read_takes_an_empty_phext_as_absent() {
     }
 }
 
+/// R14: replicas must not decode thousands of writes in one entry. A full disk takes no parts.
+#[tokio::test]
+async fn many_writes_are_staged_and_many_deletions_are_not() {
+    let (router, client) = Router::with_client(WILL).await;
+    router.learn_leaders().await;
+    for (op, text, calls) in [("write", Some("."), 2), ("delete", None, 1)] {
+        let op = |n: usize| json!({"op": op, "c": format!("notes/{n}"), "text": text});
+        let ops: Vec<_> = (0..1_100).map(op).collect();
+        let (status, answer) = batch(&client, &json!({"ops": ops})).await;
+        assert_eq!((status, &answer["results"][1_099]["status"]), (200, &json!(200)));
+        assert_eq!(router.shards.take_calls().len(), calls);
+    }
+}
+
 #[tokio::test]
 async fn fifty_scrolls_are_one_read() {
     let (router, client) = Router::with_client(WILL).await;

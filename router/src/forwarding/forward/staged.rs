@@ -7,7 +7,8 @@
 //! the leader need no handling here. If the parts are gone when they are to be executed, all are
 //! sent again.
 //!
-//! A command with a single write is sent as an upload instead.
+//! A command with many small writes is staged too, because replicas store a part without decoding
+//! it. A command with a single write is sent as an upload instead.
 
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,9 @@ use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, j
 
 /// Maximum operations of a command that gets a trial.
 const TRIAL_OPS_MAX: usize = 1_024;
+/// Maximum texts of a command that is not staged. While a replica decodes them, which takes about a
+/// millisecond, the other tenants of the shard wait.
+const TEXTS_MAX: usize = 1_024;
 /// Parts that are sent at once to a nearby leader.
 const IN_FLIGHT: usize = 8;
 /// Maximum parts that are sent at once to a distant leader. Each is a copy.
@@ -153,6 +157,12 @@ impl<S: Shards> Forward<S> {
             _ => Err(invalid_reply(location.shard)),
         }
     }
+}
+
+/// Whether a command should be staged although it fits into an entry. Only operations with texts
+/// count, because a full disk takes deletions but no parts.
+pub(super) fn is_slow_to_decode(command: &Command) -> bool {
+    command.ops().iter().filter(|op| !op.text.is_empty()).count() > TEXTS_MAX
 }
 
 /// The trial of a command; `None` if it is not worth its cost, which grows with the operations.
