@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use ranch_groups::{Requester, ShardGroup};
+use ranch_groups::{BRIEF_WAIT, Requester, ShardGroup};
 use ranch_platform::host;
 use ranch_proto::directory::TenantKind;
 use ranch_proto::{Command, Directory, GroupId, ReplicaId, ShardError};
@@ -31,8 +31,6 @@ const RECHECK_MIN_MS: u64 = 5_000;
 const PASSES_MAX: usize = 8;
 /// Maximum tenants of a shard whose commands wait concurrently.
 const CONCURRENT_MAX: usize = 4;
-/// Duration of a command from which its tenant counts as busy.
-const LONG_WAIT: Duration = Duration::from_millis(750);
 
 /// The retentions that differ from the default, in milliseconds.
 #[derive(Default)]
@@ -188,7 +186,7 @@ async fn propose_in_order(shard: &ShardGroup, commands: &[Command]) -> Result<()
     for command in commands {
         let began = Instant::now();
         shard.propose(command.clone(), Requester::BACKGROUND.patient(None)).await?;
-        if began.elapsed() > LONG_WAIT {
+        if began.elapsed() > BRIEF_WAIT {
             return Err(ShardError::Overloaded { detail: "a tenant is busy".to_owned() });
         }
     }

@@ -35,6 +35,12 @@ impl Flow {
         Self { id: !self.id, ..self }
     }
 
+    /// A further flow with the same weight, for requests that cannot wait as long as this flow's.
+    #[must_use]
+    pub fn impatient(self) -> Self {
+        Self { id: self.id ^ 1, ..self }
+    }
+
     /// Virtual time for work of this flow.
     fn time_for(self, work: Duration) -> u128 {
         work.as_nanos() / u128::from(self.weight)

@@ -209,7 +209,7 @@ impl Jobs {
         turn: impl Future<Output = T>,
     ) -> Result<T, ShardError> {
         let (mut turn, mut memory) = (pin!(self.core.while_leading(turn)), None);
-        let is_patient = requester.waits_until.is_some() && !command.is_expiry();
+        let is_patient = requester.is_patient() && !command.is_expiry();
         loop {
             if let [op] = command.ops()
                 && op.ttl_ms.is_some()

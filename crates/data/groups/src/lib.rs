@@ -23,7 +23,7 @@ pub use admission::Admission;
 pub use meta::MetaGroup;
 pub use options::GroupOptions;
 pub use ranch_raft::group::AccessCheck;
-pub use requester::Requester;
+pub use requester::{BRIEF_WAIT, Requester};
 pub use shard::ShardGroup;
 
 /// The part of a replica that shards and the meta group share.

@@ -74,6 +74,8 @@ impl<C: EntryCodec> TenantProposer<C> {
         // Lighter commands do not wait behind their tenant's heavy ones, nor share their memory.
         let flow = if work > work::LIGHT_MAX { tenant } else { tenant.sibling() };
         let (is_of_tenant, is_small) = (!C::tenant(&command).is_empty(), work <= SMALL_WORK_MAX);
+        // A command that is rejected after a brief wait would never outwait the patient ones.
+        let lane = if requester.is_patient() || is_small { flow } else { flow.impatient() };
         let mut queued = QueuedCommand {
             is_interactive: is_of_tenant && is_small && !C::is_transfer(&command),
             // Locks must also end under overload (R17). An expiry without a deadline comes from the
@@ -81,7 +83,7 @@ impl<C: EntryCodec> TenantProposer<C> {
             ignores_limit: deadline.is_none() && C::is_expiry(&command),
             access: requester.access.cloned(),
             timeline: timeline.inspect(|it| it.enter(Phase::Admission, now)).cloned(),
-            ..QueuedCommand::new(command, flow, work, now, propose_before)
+            ..QueuedCommand::new(command, lane, work, now, propose_before)
         };
         if queued.is_interactive {
             self.admission.neighbours.record(tenant.id, now);
@@ -98,7 +100,7 @@ impl<C: EntryCodec> TenantProposer<C> {
         let debtor = if is_of_job { tenant } else { tenant.sibling() };
         let _memory = self.admission.reserve_memory(flow, size)?;
         let paid = if slowdown.is_some() && !is_awaited {
-            let passed = self.brake.pass(debtor, work, current_slowdown, requester.patience());
+            let passed = self.brake.pass(debtor, work, current_slowdown, requester);
             Box::pin(self.core.while_leading(passed)).await??;
             queued.arrived = Instant::now();
             work
@@ -108,7 +110,7 @@ impl<C: EntryCodec> TenantProposer<C> {
         let began = queued.arrived;
         queued.patience = (is_of_tenant && !is_small).then(|| requester.patience());
         let turn = if is_bulk {
-            let turn = self.admission.writes.take(flow, work, pace, requester.patience());
+            let turn = self.admission.writes.take(lane, work, pace, requester.patience());
             Some(Box::pin(self.core.while_leading(turn)).await??)
         } else {
             None

@@ -7,7 +7,7 @@ use ranch_raft::group::AccessCheck;
 
 /// Maximum wait in a queue, unless the requester is patient. It is shorter than a router's first
 /// attempt, so that the router gets a rejection, which leaves no doubt about the outcome.
-pub(crate) const BRIEF_WAIT: Duration = Duration::from_millis(750);
+pub const BRIEF_WAIT: Duration = Duration::from_millis(750);
 /// Time that a requester without a deadline waits for a result.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a patient requester has left after its wait, but at most a quarter of all its time. It
@@ -47,6 +47,10 @@ impl Requester<'_> {
         let left = self.deadline.map(|deadline| deadline.saturating_duration_since(now));
         let left = left.into_iter().chain(attempt).min().unwrap_or(DEFAULT_TIMEOUT);
         Self { waits_until: Some(now + left.saturating_sub(REPLY_TIME.min(left / 4))), ..self }
+    }
+
+    pub(crate) fn is_patient(self) -> bool {
+        self.waits_until.is_some()
     }
 
     /// How long its command may wait in the next queue.

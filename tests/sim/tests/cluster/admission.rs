@@ -70,6 +70,51 @@ fn a_write_stays_queued_for_as_long_as_its_router_waits() {
     });
 }
 
+/// R11: a relayed write, or one from a router of 0.9.0, waits only briefly.
+#[test]
+fn an_impatient_write_does_not_queue_behind_the_patient_ones_of_its_tenant() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let bulk = |is_patient| Request { is_patient, ..tenant.append(&"x".repeat(BULK_BYTES)) };
+        ranch.set_fsync_ms(100);
+        let patient = join_all((0..120).map(|_| ranch.call(bulk(true))));
+        let impatient = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            ranch.ask(leader, bulk(false)).await
+        };
+        let began = Instant::now();
+        let (_, answer) = tokio::join!(patient, impatient);
+        assert!(began.elapsed() > BRIEFLY / 2, "the queue was too short");
+        answer.expect("the write has a lane of its own");
+    });
+}
+
+/// R3: the router can send the write to the next leader, and its outcome is not unknown.
+#[test]
+fn a_former_leader_rejects_its_queued_writes_at_once() {
+    simulate(async |ranch| {
+        let (tenant, leader) = ranch.first_tenant().await;
+        let bulk = || Request { is_patient: true, ..tenant.append(&"x".repeat(BULK_BYTES)) };
+        ranch.set_fsync_ms(100);
+        let depose = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            ranch.isolate(leader);
+            ranch.wait_for_leader(&others_than(leader), tenant.group).await;
+            ranch.cluster.heal();
+        };
+        let began = Instant::now();
+        let (answers, ()) =
+            tokio::join!(join_all((0..120).map(|_| ranch.ask(leader, bulk()))), depose);
+        assert!(began.elapsed() < SOON / 2, "the writes have waited for their deadline");
+        let is_unknown = |it: &&Answer| matches!(it, Err(ShardError::Unknown { .. }));
+        let unknown = answers.iter().filter(is_unknown).count();
+        assert!(unknown <= 16, "only the entries in flight may be in doubt: {answers:?}");
+        let accepted = answers.iter().filter(|it| it.is_ok()).count();
+        let applied = usage_of(ranch.call(tenant.usage(false)).await).revision as usize - 1;
+        assert!((accepted..=accepted + unknown).contains(&applied), "{applied}: {answers:?}");
+    });
+}
+
 /// R11, R14: a tenant that sends more than a shard can apply is rejected without any effect, and
 /// its queue does not delay a small write.
 #[test]

@@ -3,7 +3,7 @@
 //! Each flow runs into debt for the time that its bulk commands take, and its next command waits
 //! until the debt is nearly paid. The flows in debt divide the share by weight, and a flow without
 //! debt never waits. The time is measured, so the share is the same on fast and slow machines.
-//! A flow's commands pass in the order of their arrival.
+//! A flow's patient commands pass in the order of their arrival, and so do its others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use ranch_proto::ShardError;
 use ranch_raft::group::Flow;
 use rustc_hash::FxHashMap;
+
+use crate::requester::Requester;
 
 /// Debt up to which a flow does not wait.
 const DEBT_FREE: Duration = Duration::from_millis(500);
@@ -35,8 +37,8 @@ struct State {
 struct Debt {
     weight: u32,
     paid: Instant,
-    /// The flow's next command holds this lock while it waits. The lock is fair.
-    line: Arc<tokio::sync::Mutex<()>>,
+    /// The flow's next impatient and patient commands hold these fair locks while they wait.
+    lines: [Arc<tokio::sync::Mutex<()>>; 2],
 }
 
 impl Brake {
@@ -47,9 +49,10 @@ impl Brake {
         flow: Flow,
         work: Duration,
         slowdown: impl Fn() -> Option<u32>,
-        patience: Duration,
+        requester: Requester<'_>,
     ) -> Result<(), ShardError> {
-        let line = self.0.lock().debts.get(&flow.id).map(|debt| Arc::clone(&debt.line));
+        let kind = usize::from(requester.is_patient());
+        let line = self.0.lock().debts.get(&flow.id).map(|debt| Arc::clone(&debt.lines[kind]));
         let passing = async {
             let _first = line.unwrap_or_default().lock_owned().await;
             while let Some(wait) = slowdown().and_then(|it| self.try_pass(flow, work * it)) {
@@ -57,7 +60,7 @@ impl Brake {
             }
         };
         let detail = || "large writes are slowed down while a replica catches up".to_owned();
-        let passed = tokio::time::timeout(patience, passing).await;
+        let passed = tokio::time::timeout(requester.patience(), passing).await;
         passed.map_err(|_| ShardError::Overloaded { detail: detail() })
     }
 
@@ -86,7 +89,7 @@ impl State {
         self.debts.retain(|id, debt| debt.paid > now || *id == flow.id);
         let others = self.debts.iter().filter(|(id, _)| **id != flow.id);
         let weights = flow.weight + others.map(|(_, debt)| debt.weight).sum::<u32>();
-        let new = || Debt { weight: flow.weight, paid: now, line: Arc::default() };
+        let new = || Debt { weight: flow.weight, paid: now, lines: Default::default() };
         let Debt { paid, .. } = self.debts.entry(flow.id).or_insert_with(new);
         *paid = (now.max(*paid) + time * weights / flow.weight).min(now + DEBT_MAX);
     }
@@ -111,13 +114,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn commands_pass_in_order_and_only_wait_while_a_member_recovers() {
         let (brake, flow, slowdown) = (Brake::default(), Flow::new("loud", 1), Cell::new(Some(4)));
-        let pass = |patience| Box::pin(brake.pass(flow, DEBT_MAX, || slowdown.get(), patience));
-        pass(Duration::ZERO).await.expect("the flow has no debt yet");
-        assert!(matches!(pass(CHECK_INTERVAL).await, Err(ShardError::Overloaded { .. })));
-        let (mut first, mut second) = (pass(2 * CHECK_INTERVAL), pass(2 * CHECK_INTERVAL));
+        let pass = |requester| Box::pin(brake.pass(flow, DEBT_MAX, || slowdown.get(), requester));
+        let (brief, patient) = (Requester::BACKGROUND, Requester::BACKGROUND.patient(None));
+        pass(brief).await.expect("the flow has no debt yet");
+        assert!(matches!(pass(brief).await, Err(ShardError::Overloaded { .. })));
+        let (mut first, mut second) = (pass(patient), pass(patient));
         assert!((&mut first).now_or_never().is_none());
         slowdown.set(None);
         assert!((&mut second).now_or_never().is_none(), "a command has overtaken an earlier one");
+        assert!(pass(brief).now_or_never().is_some(), "it would time out behind patient commands");
         first.await.expect("the member has recovered");
         second.await.unwrap();
     }
