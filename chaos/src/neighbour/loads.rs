@@ -17,6 +17,7 @@ const BATCH_OPERATIONS: u32 = 9_000;
 pub(super) const NOTE_BYTES: usize = 200;
 const LARGE_SCROLL_BYTES: usize = 900_000;
 const LARGEST_SCROLL_MIB: usize = 64;
+const SMALL_WRITERS: u64 = 256;
 const STALLED_DOWNLOADS: u64 = 300;
 /// Maximum number of watches: twice the default of `[limits] max_connections`.
 const WATCHES_MAX: u64 = 8_192;
@@ -33,6 +34,10 @@ pub enum LoudLoad {
     AtomicBatches,
     /// 16 clients send non-atomic batches of 9,000 writes.
     Batches,
+    /// 8 clients send batches of up to 9,000 reads.
+    BatchReads,
+    /// 256 clients each overwrite a scroll of 1 KiB.
+    SmallWrites,
     /// 4 clients write scrolls of 64 MiB.
     LargeWrites,
     /// 4 clients send batches that append 100 bytes to each of many large scrolls.
@@ -70,6 +75,8 @@ impl LoudLoad {
             Self::Import => "import",
             Self::AtomicBatches => "atomic-batches",
             Self::Batches => "batches",
+            Self::BatchReads => "batch-reads",
+            Self::SmallWrites => "small-writes",
             Self::LargeWrites => "large-writes",
             Self::Appends => "appends",
             Self::Exports => "exports",
@@ -95,7 +102,8 @@ impl LoudLoad {
             | Self::LongFolders
             | Self::LargeFolders
             | Self::Expiry => "scrolls/s",
-            Self::AtomicBatches | Self::Batches => "writes/s",
+            Self::AtomicBatches | Self::Batches | Self::SmallWrites => "writes/s",
+            Self::BatchReads => "reads/s",
             Self::LargeWrites | Self::TenantMove => "MiB/s",
             Self::Appends => "appends/s",
             Self::Exports => "phexts/s",
@@ -120,8 +128,10 @@ impl LoudLoad {
                 write_notes_file(tenant, notes)?;
                 Traffic::Import
             }
-            Self::AtomicBatches => small_writes(true),
-            Self::Batches => small_writes(false),
+            Self::AtomicBatches => batches(true),
+            Self::Batches => batches(false),
+            Self::BatchReads => batch_reads(tenant, notes.min(BATCH_OPERATIONS)).await?,
+            Self::SmallWrites => small_writes(SMALL_WRITERS.min(sockets) as u32),
             Self::LargeWrites => large_writes(),
             Self::Appends => appends(tenant, sizes.large_scrolls).await?,
             Self::Exports => {
@@ -214,13 +224,28 @@ async fn expiry(tenant: &LoudTenant, scrolls: u32) -> Result<Traffic, HarnessErr
     Ok(Traffic::Expire)
 }
 
-fn small_writes(atomic: bool) -> Traffic {
+fn batches(atomic: bool) -> Traffic {
     let batch = |client: u32| {
         let phext = format!("batches-{client}");
         let write = |at| json!({"op": "write", "p": phext, "c": coordinate(at), "text": "."});
         Request::batch(&(1..=BATCH_OPERATIONS).map(write).collect::<Vec<_>>(), atomic)
     };
     Traffic::Repeat((0..16).map(batch).collect())
+}
+
+async fn batch_reads(tenant: &LoudTenant, scrolls: u32) -> Result<Traffic, HarnessError> {
+    let path = |number: u32| format!("notes/{number}");
+    let write = |number, text: &str| json!({"op": "write", "c": path(number), "text": text});
+    tenant.store(scrolls, NOTE_BYTES, write).await?;
+    let ops: Vec<Value> = (0..scrolls).map(|at| json!({"op": "read", "c": path(at)})).collect();
+    Ok(Traffic::Repeat((0..8).map(|_| Request::batch(&ops, true)).collect()))
+}
+
+fn small_writes(clients: u32) -> Traffic {
+    let text = Bytes::from(random_text(1 << 10, b"0123456789abcdef"));
+    let write =
+        |client| Request::put(resource("write", "small", &coordinate(client)), text.clone());
+    Traffic::Repeat((1..=clients).map(write).collect())
 }
 
 fn large_writes() -> Traffic {
