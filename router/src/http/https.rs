@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use ranch_net::tls::{
     Certificate, Expiry, HasExpiry, Reloadable, Stream, TlsError, certificates, private_key,
-    provider, tls_stream,
+    provider, tls_stream, unbuffered,
 };
 use ranch_platform::agreed_time;
 use ranch_platform::host::TcpStream;
-use tokio::io::{AsyncWriteExt as _, BufReader};
+use tokio::io::AsyncWriteExt as _;
 use tokio_rustls::rustls::server::ServerConfig;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{Error, InconsistentKeys};
@@ -93,8 +93,7 @@ impl Https {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client uses plain HTTP"));
         }
         // A client's connection is not read ahead, because the router peeks at its socket.
-        // Every read bypasses a buffer of one byte.
-        let stream = BufReader::with_capacity(1, stream);
+        let stream = unbuffered(stream);
         let agreed = TlsAcceptor::from(Arc::clone(&self.config)).accept(stream).await?;
         Ok(tls_stream(TlsStream::from(agreed)))
     }

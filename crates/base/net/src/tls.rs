@@ -33,7 +33,7 @@ pub use machine::MachineKey;
 pub use material::{Material, provider};
 pub use ranch_config::{CA_STEM, ROUTER_STEM};
 pub use reloadable::{CertificateHealth, Expiry, HasExpiry, Reloadable};
-pub use stream::{Stream, TlsStream, plain_stream, tcp_of, tls_stream};
+pub use stream::{Stream, TlsStream, plain_stream, tcp_of, tls_stream, unbuffered};
 pub(crate) use stream::{peek, read_ahead};
 
 use std::sync::Arc;

@@ -11,13 +11,12 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use ranch_http_client::api::{Page, PhextClient};
 use ranch_http_client::{Http, authorization};
-use ranch_net::tls::{plain_stream, tls_stream};
+use ranch_net::tls::{plain_stream, tls_stream, unbuffered};
 use ranch_platform::host::TcpStream;
 use ranch_platform::plural::counted;
 use ranch_proto::api_key::Secret;
 use ranch_proto::{Coordinate, Pattern};
 use rustls::pki_types::ServerName;
-use tokio::io::BufReader;
 use tokio_rustls::TlsConnector;
 
 use super::load::{Plan, Target};
@@ -217,8 +216,7 @@ async fn connect(
     let stream = match &router.tls {
         None => plain_stream(stream),
         Some((tls, name)) => {
-            let unbuffered = BufReader::with_capacity(1, stream);
-            tls_stream(tls.connect(name.clone(), unbuffered).await?.into())
+            tls_stream(tls.connect(name.clone(), unbuffered(stream)).await?.into())
         }
     };
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;

@@ -30,6 +30,12 @@ pub(crate) fn read_ahead(stream: TcpStream) -> BufReader<TcpStream> {
     BufReader::with_capacity(READ_AHEAD_BYTES, stream)
 }
 
+/// Prepares a socket for TLS without reading ahead, so that a peek at the socket sees every unread
+/// byte. Each read bypasses a buffer of one byte.
+pub fn unbuffered(stream: TcpStream) -> BufReader<TcpStream> {
+    BufReader::with_capacity(1, stream)
+}
+
 pub fn tcp_of(stream: &mut Stream) -> &mut TcpStream {
     match stream {
         Either::Left(plain) => plain,
