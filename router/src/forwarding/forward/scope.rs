@@ -14,7 +14,7 @@ use std::mem::take;
 
 use bytes::Bytes;
 use ranch_proto::api_key::KeyHash;
-use ranch_proto::command::OpList;
+use ranch_proto::command::{InScope, OpList};
 use ranch_proto::rename::Rename;
 use ranch_proto::schema::{
     Change, KeyAncestors, KeyRecord, Origin, RangeOp, ReadReply, ReadRequest, ScopeRule,
@@ -219,6 +219,9 @@ impl Permissions {
     }
 
     fn restrict_command(&self, command: &mut Command) -> Result<(), ForwardError> {
+        if command.kind.rules().scope == InScope::Denied {
+            return Err(ForwardError::OutOfScope);
+        }
         let mut kind = take(&mut command.kind);
         let (request_id, tenant) = (command.request_id.clone(), command.tenant.clone());
         let plain = Command { request_id, tenant, ..Command::default() };
