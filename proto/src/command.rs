@@ -11,12 +11,14 @@ mod wire;
 
 use bytes::Bytes;
 pub use header::{Author, Policy, Retry, Tenure};
-pub use rules::{KindRules, Reads, Refusal, Repeats, Sender, Waits};
+pub use rules::{
+    InScope, KindRules, Reads, Refusal, Repeats, Role, Sender, Space, Touches, Waits, Work,
+};
 pub use wire::{AUTHOR_FIELDS, OPS as OPS_FIELD, entry_reads_database};
 
 use crate::schema::{
-    AddParts, CancelOperation, DropCopies, JobStep, MoveStep, Op, RangeOp, RestoredTotals,
-    StageCommit, StagePart, StoreVectors, TenantCalls, Trial,
+    AddParts, CancelOperation, DropCopies, GeneratedKind, JobStep, MoveStep, Op, RangeOp,
+    RestoredTotals, StageCommit, StagePart, StoreVectors, TenantCalls, Trial, generated_kind,
 };
 
 /// A command for a shard. The sender chooses its kind. The router and the shard's leader then fill
@@ -39,6 +41,8 @@ pub struct Command {
 }
 
 /// What a command does. Large and rare contents are boxed, because they would enlarge every write.
+///
+/// These variants are frozen, together with their codec. New kinds belong in [`GeneratedKind`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum CommandKind {
     /// Reads and changes single scrolls.
@@ -74,6 +78,8 @@ pub enum CommandKind {
     SkipRevisions,
     /// Adds change rows for scrolls from before cluster version 3.
     PrepareChanges,
+    /// One of the kinds whose codec is generated from the schema.
+    Generated(Box<GeneratedKind>),
 }
 
 /// Operations on single scrolls.
@@ -92,6 +98,12 @@ impl Default for CommandKind {
     /// An empty list of operations.
     fn default() -> Self {
         Self::Ops(OpList::default())
+    }
+}
+
+impl From<generated_kind::Kind> for CommandKind {
+    fn from(kind: generated_kind::Kind) -> Self {
+        Self::Generated(Box::new(GeneratedKind { kind: Some(kind) }))
     }
 }
 

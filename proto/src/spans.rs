@@ -6,13 +6,14 @@
 
 use bytes::Bytes;
 
+use crate::Command;
+use crate::command::Touches;
 use crate::coordinate::Coordinate;
 use crate::pattern::Pattern;
 use crate::rename::Rename;
 use crate::schema::{
     HeldSpans, Op, RangeOp, ReadRequest, ScopeRule, held_spans, range_op, read_request,
 };
-use crate::{Command, CommandKind};
 
 /// Maximum bytes of the addresses in spans. Beyond it, only their beginnings are kept.
 const SCROLLS_BYTES_MAX: usize = 64 << 10;
@@ -44,26 +45,17 @@ impl Spans {
 
     #[must_use]
     pub fn of_command(command: &Command) -> Self {
-        match &command.kind {
+        match command.kind.rules().touches {
             // The restore of a backup drops the whole history.
             _ if command.policy.restoring => Self::all(),
-            CommandKind::Ops(list) => Self::of_ops(&list.ops),
-            CommandKind::Trial { trial, .. } => Self::of_ops(&trial.ops),
-            CommandKind::Range(range) => Self::of_range(range),
-            CommandKind::Commit(commit) => match &commit.write {
+            Touches::Nothing => Self::default(),
+            Touches::All => Self::all(),
+            Touches::Ops(ops) => Self::of_ops(ops),
+            Touches::Range(range) => Self::of_range(range),
+            Touches::Staged(commit) => match &commit.write {
                 Some(write) => Self::of_ops([write]),
                 None => commit.spans.as_ref().map_or_else(Self::all, Self::from_wire),
             },
-            CommandKind::MoveStep(_) | CommandKind::Purge | CommandKind::Cancel(_) => Self::all(),
-            CommandKind::Calls(_)
-            | CommandKind::SkipRevisions
-            | CommandKind::JobStep(_)
-            | CommandKind::PrepareChanges
-            | CommandKind::DropCopies(_)
-            | CommandKind::ExpireHistory { .. }
-            | CommandKind::Vectors(_)
-            | CommandKind::Stage(_)
-            | CommandKind::AddParts(_) => Self::default(),
         }
     }
 

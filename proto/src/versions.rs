@@ -64,6 +64,8 @@ pub enum Feature {
     HungDisks,
     /// A folder's erasure lists the copied versions once, and reads few addresses ahead.
     LinearErasures,
+    /// A shard's command can be one of the kinds in the message `GeneratedKind`.
+    GeneratedKinds,
 
     // Every served cluster has these. They remain to replay older entries and read older data.
     /// Erasing is a right. Shards keep what keys without it replace, and refuse them otherwise.
@@ -184,6 +186,7 @@ impl Feature {
             Self::KeyLimits
             | Self::HungDisks
             | Self::LinearErasures
+            | Self::GeneratedKinds
             | Self::WriteExceptions
             | Self::EndedKeys
             | Self::DiskRefusals

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use prost::Message as _;
+use ranch_proto::command::Space;
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::{AppendRequest, DiskStatus, Gossip, Op, op, patch_tenant, range_op};
-use ranch_proto::{Command, CommandKind, GroupId, NodeId, ShardError};
+use ranch_proto::{Command, GroupId, NodeId, ShardError};
 use ranch_raft::log::{LogOptions, LogStore};
 use ranch_store::StateStore;
 
@@ -291,14 +292,14 @@ pub(crate) fn frees_space(command: &Command) -> bool {
         op::Kind::Write => op.text.is_empty() && !op.is_file(),
         _ => false,
     };
-    match &command.kind {
-        CommandKind::Purge | CommandKind::Cancel(_) => true,
-        CommandKind::AddParts(add) => add.abandons,
-        CommandKind::Range(range) => {
+    match command.kind.rules().space {
+        Space::Frees => true,
+        Space::Upload(add) => add.abandons,
+        Space::Range(range) => {
             matches!(range.kind(), range_op::Kind::Delete | range_op::Kind::EraseHistory)
         }
-        CommandKind::Ops(list) => !list.ops.is_empty() && list.ops.iter().all(removes),
-        _ => false,
+        Space::Ops(ops) => !ops.is_empty() && ops.iter().all(removes),
+        Space::Own | Space::Staged(_) | Space::Part(_) => false,
     }
 }
 

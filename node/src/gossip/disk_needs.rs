@@ -4,12 +4,13 @@
 //! replaced, and only a later compaction removes the original. Longer texts stay where they are.
 
 use prost::Message as _;
+use ranch_proto::Command;
+use ranch_proto::command::Space;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{CommandResult, Op, RangeCounts, RangeOp, RangeProgress, op};
 use ranch_proto::sizes::INLINE_MAX;
 use ranch_proto::stage::STAGED_BYTES_MAX;
-use ranch_proto::{Command, CommandKind};
 
 /// Bytes of the rows that record one change, without its text.
 const CHANGE_BYTES: u64 = 384;
@@ -47,18 +48,17 @@ impl Need {
             changing(command.ops().len() as u64, command.encoded_len() as u64 + unseen_bytes);
         let announcing =
             |bytes: u64| Self { announced_bytes: bytes.min(STAGED_BYTES_MAX), ..whole };
-        match &command.kind {
-            CommandKind::Range(op) if !op.dry_run => Self::of_range(op, stored),
-            CommandKind::Commit(it) => {
-                changing(it.operations.into(), it.length.min(STAGED_BYTES_MAX))
-            }
-            CommandKind::Stage(stage) if stage.part == 0 => announcing(stage.length),
-            CommandKind::AddParts(add)
-                if add.offset == 0 && !add.is_resumable && !add.parts.is_empty() =>
-            {
+        match command.kind.rules().space {
+            Space::Range(op) if !op.dry_run => Self::of_range(op, stored),
+            Space::Staged(it) => changing(it.operations.into(), it.length.min(STAGED_BYTES_MAX)),
+            Space::Part(stage) if stage.part == 0 => announcing(stage.length),
+            Space::Upload(add) if add.offset == 0 && !add.is_resumable && !add.parts.is_empty() => {
                 announcing(add.length)
             }
-            _ => Self { is_divisible: command.is_expiry(), ..whole },
+            Space::Ops(_) => Self { is_divisible: command.is_expiry(), ..whole },
+            Space::Own | Space::Frees | Space::Range(_) | Space::Part(_) | Space::Upload(_) => {
+                whole
+            }
         }
     }
 

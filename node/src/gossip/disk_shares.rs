@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use ranch_groups::ShardGroup;
+use ranch_proto::command::Space;
 use ranch_proto::schema::range_op::Kind;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{CommandResult, DiskUser, ListOperations, RangeOp};
@@ -278,9 +279,9 @@ impl Drop for Permit<'_> {
 
 /// Whether a command frees space without copying any text.
 pub(crate) fn needs_no_space(command: &Command) -> bool {
-    let keeps_texts = match &command.kind {
-        CommandKind::Range(op) => op.kind() == Kind::Delete && !op.discards_texts && !op.dry_run,
-        kind => matches!(kind, CommandKind::Ops(_)),
+    let keeps_texts = match command.kind.rules().space {
+        Space::Range(op) => op.kind() == Kind::Delete && !op.discards_texts && !op.dry_run,
+        space => matches!(space, Space::Ops(_)),
     };
     !keeps_texts && frees_space(command)
 }

@@ -1,20 +1,31 @@
-//! How nodes and shards treat each kind of command, in one table.
+//! How routers, nodes and shards treat each kind of command, in one table.
 //!
-//! Replicas apply entries by these rules, so a released row changes only with the cluster version.
+//! No column has a default, so a new kind must answer every question. A column borrows the contents
+//! that its answer depends on, so that its reader need not know the kind.
+//!
+//! Replicas apply entries by `repeats`, `waits`, `reads`, `refusal` and `touches`. In a released
+//! row, these columns change only with the cluster version.
 
-use super::CommandKind;
+use super::{CommandKind, OpList};
+use crate::schema::generated_kind::Kind;
+use crate::schema::{AddParts, MoveStep, Op, RangeOp, StageCommit, StagePart, StoreVectors};
 use crate::versions::Feature;
 
 /// The rules for one kind of command.
 #[derive(Clone, Copy, Debug)]
-pub struct KindRules {
+pub struct KindRules<'a> {
     /// Leaders refuse the kind until the cluster has this feature. `None` if every served one does.
     pub feature: Option<Feature>,
     pub sender: Sender,
+    pub scope: InScope,
     pub repeats: Repeats,
     pub waits: Waits,
     pub reads: Reads,
     pub refusal: Refusal,
+    pub role: Role,
+    pub touches: Touches<'a>,
+    pub work: Work<'a>,
+    pub space: Space<'a>,
 }
 
 /// Who may send the command.
@@ -24,6 +35,14 @@ pub enum Sender {
     Any,
     /// The shard's leader proposes it directly. A node refuses it in a request.
     Leader,
+}
+
+/// What a router does with the command if its key has a scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InScope {
+    Denied,
+    /// The router's `restrict_command` confines it to the scope, and denies it if that fails.
+    Narrowed,
 }
 
 /// What happens if the command arrives twice.
@@ -41,8 +60,8 @@ pub enum Repeats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waits {
     Never,
-    /// The job that reads the upload to which the command adds a part.
-    ForUpload,
+    /// The job that reads the staged command to which this one adds a part.
+    ForStaged,
     /// Those whose spans overlap its own.
     ForSpans,
     /// As `ForSpans`, but `may_disturb` lets it pass a job that is being checked.
@@ -64,40 +83,178 @@ pub enum Reads {
 pub enum Refusal {
     /// A single result.
     Status,
-    /// One result for each of [`super::Command::ops`], so none for other kinds.
+    /// One result for each of [`super::Command::ops`]. A kind without operations gets none.
     PerOp,
 }
 
+/// How the leader queues the command, and packs it into an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It has none of the other roles.
+    Plain,
+    /// It changes scrolls. A retry waits for the result of a copy that is still pending.
+    Change,
+    /// It is part of a transfer, so it does not count as an interactive request.
+    Transfer,
+    /// It continues a job, for which other requests wait. The brake never delays it, it may exceed
+    /// the maximum size of a command, and it ends its entry.
+    OfJob,
+    /// It continues a tenant's move. The brake never delays it, and a heavy one ends its entry.
+    OfMove,
+}
+
+/// The scrolls that the command may read or change, which become its [spans](crate::spans).
+#[derive(Clone, Copy, Debug)]
+pub enum Touches<'a> {
+    Nothing,
+    /// All scrolls of its tenant.
+    All,
+    /// The scrolls that these operations name.
+    Ops(&'a [Op]),
+    /// The sources and targets of a bulk operation.
+    Range(&'a RangeOp),
+    /// The scrolls of the staged command.
+    Staged(&'a StageCommit),
+}
+
+/// The basis of the estimate of how long a node works on the command.
+#[derive(Clone, Copy, Debug)]
+pub enum Work<'a> {
+    /// It writes its own bytes, in as many operations as this.
+    Writes(usize),
+    /// It writes its own bytes, and its planner has estimated this many further microseconds.
+    Planned(u64),
+    /// It runs these operations.
+    Ops(&'a [Op]),
+    /// It takes a step of a bulk operation.
+    Range(&'a RangeOp),
+    /// It runs the staged command.
+    Staged(&'a StageCommit),
+    /// It adds and removes these vectors.
+    Vectors(&'a StoreVectors),
+    /// It stores or deletes the rows of a moving tenant.
+    Move(&'a MoveStep),
+    /// It searches its tenant for abandoned rows.
+    Cleanup,
+    /// It drops expired versions, if it has a tenant.
+    Expiry,
+}
+
+/// The disk space that the command needs. One that frees space may use the disk's reserve.
+#[derive(Clone, Copy, Debug)]
+pub enum Space<'a> {
+    /// It needs room for its own bytes.
+    Own,
+    /// It only deletes rows, and copies no text.
+    Frees,
+    /// It needs room for the changes of these operations. It frees space if all of them delete.
+    Ops(&'a [Op]),
+    /// It needs room for a step of a bulk operation. Deletions and erasures free space.
+    Range(&'a RangeOp),
+    /// It needs room for the changes of the staged command.
+    Staged(&'a StageCommit),
+    /// The first part needs room for the whole staged command.
+    Part(&'a StagePart),
+    /// The first parts may need room for the whole upload. Abandoning it frees space.
+    Upload(&'a AddParts),
+}
+
 impl CommandKind {
+    /// The kind's row. It is inlined, so that a caller computes only the columns that it reads.
+    #[inline]
     #[must_use]
     #[expect(clippy::match_same_arms, reason = "the table has one row for each kind")]
-    pub const fn rules(&self) -> KindRules {
+    #[allow(clippy::too_many_lines, reason = "the table grows with each kind")]
+    #[rustfmt::skip]
+    pub const fn rules(&self) -> KindRules<'_> {
+        use InScope::{Denied, Narrowed};
         use Reads::{Batch, Database};
         use Refusal::{PerOp, Status};
         use Repeats::{Harmless, Once, Unchecked};
+        use Role::{Change, OfJob, OfMove, Plain, Transfer};
         use Sender::{Any, Leader};
-        use Waits::{Always, ForSpans, ForUpload, Never, OrDisturbs};
+        use Waits::{Always, ForSpans, ForStaged, Never, OrDisturbs};
 
-        #[rustfmt::skip]
-        let (feature, sender, repeats, waits, reads, refusal) = match self {
-            Self::Ops(_)               => (None, Any,    Once,      OrDisturbs, Batch,    PerOp),
-            Self::Stage(_)             => (None, Any,    Harmless,  ForUpload,  Batch,    Status),
-            Self::Commit(_)            => (None, Any,    Once,      OrDisturbs, Batch,    Status),
-            Self::Trial { .. }         => (None, Any,    Harmless,  OrDisturbs, Batch,    PerOp),
-            Self::AddParts(_)          => (None, Any,    Once,      ForSpans,   Batch,    Status),
-            Self::Range(_)             => (None, Any,    Once,      ForSpans,   Database, Status),
-            Self::Cancel(_)            => (None, Any,    Harmless,  Always,     Database, Status),
-            Self::JobStep(_)           => (None, Leader, Unchecked, Never,      Batch,    PerOp),
-            Self::MoveStep(_)          => (None, Leader, Unchecked, Always,     Batch,    PerOp),
-            Self::Vectors(_)           => (None, Leader, Harmless,  ForSpans,   Batch,    PerOp),
-            Self::Calls(_)             => (None, Leader, Unchecked, ForSpans,   Batch,    PerOp),
-            Self::ExpireHistory { .. } => (None, Any,    Unchecked, ForSpans,   Batch,    PerOp),
-            Self::DropCopies(_)        => (None, Any,    Unchecked, ForSpans,   Database, Status),
-            Self::Purge                => (None, Any,    Unchecked, Always,     Batch,    PerOp),
+        let (
+                feature, sender, scope, repeats, waits, reads, refusal, role,
+                touches, work, space,
+        ) = match self {
+            Self::Ops(OpList { ops, .. }) => (
+                None, Any,    Narrowed, Once,      OrDisturbs, Batch,    PerOp,  Change,
+                Touches::Ops(ops.as_slice()), Work::Ops(ops.as_slice()), Space::Ops(ops.as_slice()),
+            ),
+            Self::Stage(part) => (
+                None, Any,    Denied,   Harmless,  ForStaged,  Batch,    Status, Plain,
+                Touches::Nothing, Work::Writes(1), Space::Part(part),
+            ),
+            Self::Commit(commit) => (
+                None, Any,    Denied,   Once,      OrDisturbs, Batch,    Status, Plain,
+                Touches::Staged(commit), Work::Staged(commit), Space::Staged(commit),
+            ),
+            Self::Trial { trial, .. } => (
+                None, Any,    Denied,   Harmless,  OrDisturbs, Batch,    PerOp,  Transfer,
+                Touches::Ops(trial.ops.as_slice()), Work::Writes(trial.ops.len()), Space::Own,
+            ),
+            Self::AddParts(add) => (
+                None, Any,    Denied,   Once,      ForSpans,   Batch,    Status, Transfer,
+                Touches::Nothing, Work::Writes(add.parts.len()), Space::Upload(add),
+            ),
+            Self::Range(op) => (
+                None, Any,    Narrowed, Once,      ForSpans,   Database, Status, Change,
+                Touches::Range(op), Work::Range(op), Space::Range(op),
+            ),
+            Self::Cancel(_) => (
+                None, Any,    Narrowed, Harmless,  Always,     Database, Status, Plain,
+                Touches::All, Work::Writes(1), Space::Frees,
+            ),
+            Self::JobStep(step) => (
+                None, Leader, Denied,   Unchecked, Never,      Batch,    PerOp,  OfJob,
+                Touches::Nothing, Work::Planned(step.work_us), Space::Own,
+            ),
+            Self::MoveStep(step) => (
+                None, Leader, Denied,   Unchecked, Always,     Batch,    PerOp,  OfMove,
+                Touches::All, Work::Move(step), Space::Own,
+            ),
+            Self::Vectors(vectors) => (
+                None, Leader, Denied,   Harmless,  ForSpans,   Batch,    PerOp,  Plain,
+                Touches::Nothing, Work::Vectors(vectors), Space::Own,
+            ),
+            Self::Calls(_) => (
+                None, Leader, Denied,   Unchecked, ForSpans,   Batch,    PerOp,  Plain,
+                Touches::Nothing, Work::Writes(1), Space::Own,
+            ),
+            Self::ExpireHistory { .. } => (
+                None, Any,    Denied,   Unchecked, ForSpans,   Batch,    PerOp,  Plain,
+                Touches::Nothing, Work::Expiry, Space::Own,
+            ),
+            Self::DropCopies(_) => (
+                None, Any,    Denied,   Unchecked, ForSpans,   Database, Status, Plain,
+                Touches::Nothing, Work::Cleanup, Space::Own,
+            ),
+            Self::Purge => (
+                None, Any,    Denied,   Unchecked, Always,     Batch,    PerOp,  Plain,
+                Touches::All, Work::Writes(1), Space::Frees,
+            ),
             // It never waits, because a recovery proposes its entries only once.
-            Self::SkipRevisions        => (None, Leader, Unchecked, Never,      Batch,    PerOp),
-            Self::PrepareChanges       => (None, Leader, Unchecked, ForSpans,   Batch,    PerOp),
+            Self::SkipRevisions => (
+                None, Leader, Denied,   Unchecked, Never,      Batch,    PerOp,  Plain,
+                Touches::Nothing, Work::Writes(1), Space::Own,
+            ),
+            Self::PrepareChanges => (
+                None, Leader, Denied,   Unchecked, ForSpans,   Batch,    PerOp,  Plain,
+                Touches::Nothing, Work::Writes(1), Space::Own,
+            ),
+            Self::Generated(generated) => match &generated.kind {
+                // No request may carry a kind that this binary does not know.
+                None | Some(Kind::Unspecified(_)) => (
+                    Some(Feature::GeneratedKinds),
+                    Leader, Denied, Unchecked, Never, Batch, Status, Plain,
+                    Touches::Nothing, Work::Writes(1), Space::Own,
+                ),
+            },
         };
-        KindRules { feature, sender, repeats, waits, reads, refusal }
+        KindRules {
+            feature, sender, scope, repeats, waits, reads, refusal, role, touches, work, space,
+        }
     }
 }

@@ -6,6 +6,8 @@
 //!
 //! A command is a list of operations until a field selects another kind. As in a `oneof`, the last
 //! such field wins, and the fields of other kinds are dropped.
+//!
+//! The list of kinds is frozen. New kinds travel inside the field `generated`.
 
 mod fields;
 mod outline;
@@ -60,6 +62,7 @@ const JOB_STEP: u32 = 721;
 const DROP_COPIES: u32 = 722;
 const ADD_PARTS: u32 = 800;
 const CANCEL: u32 = 810;
+const GENERATED: u32 = 1400;
 
 /// The fields `tenant` and `key_id`, for code that looks into a log entry without decoding it.
 pub const AUTHOR_FIELDS: [u32; 2] = [TENANT, KEY_ID];
@@ -186,6 +189,7 @@ fn put_kind(kind: &CommandKind, sink: &mut impl Sink) {
         CommandKind::Purge => {}
         CommandKind::SkipRevisions => sink.flag(SKIP_REVISIONS, true),
         CommandKind::PrepareChanges => sink.flag(PREPARE_CHANGES, true),
+        CommandKind::Generated(generated) => sink.message(GENERATED, generated),
     }
 }
 
@@ -220,6 +224,7 @@ fn merge_kind(kind: &mut CommandKind, field: Field<'_, impl Buf>) -> Result<(), 
         (DROP_COPIES, _) => *kind = CommandKind::DropCopies(field.message()?),
         (SKIP_REVISIONS, _) => select_if(field.flag()?, kind, CommandKind::SkipRevisions),
         (PREPARE_CHANGES, _) => select_if(field.flag()?, kind, CommandKind::PrepareChanges),
+        (GENERATED, _) => *kind = CommandKind::Generated(field.message()?),
         _ => field.skip()?,
     }
     Ok(())

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, Value};
-use ranch_proto::command::{Reads, entry_reads_database};
+use ranch_proto::command::{Reads, Sender, entry_reads_database};
 use ranch_proto::schema::{DESCRIPTORS, DropCopies, ShardEntry};
+use ranch_proto::versions::Feature;
 use ranch_proto::{Command, CommandKind};
 
 /// Each kind with its fields. The first field selects the kind, and the others are optional. All
 /// remaining fields of the schema belong to the header.
-const KINDS: [(&str, &[&str]); 16] = [
+const KINDS: [(&str, &[&str]); 17] = [
     ("Ops", &["ops", "independent", "totals", "expiry_clock_ms"]),
     ("Stage", &["stage"]),
     ("Commit", &["commit"]),
@@ -29,6 +30,7 @@ const KINDS: [(&str, &[&str]); 16] = [
     ("Purge", &[]),
     ("SkipRevisions", &["skip_revisions"]),
     ("PrepareChanges", &["prepare_changes"]),
+    ("Generated", &["generated"]),
 ];
 const SEEDS: u64 = 200;
 
@@ -156,7 +158,7 @@ fn a_mixture_of_kinds_becomes_one_kind_that_is_encoded_without_loss() {
     let empty = empty_command();
     for seed in 0..SEEDS {
         let (mut flat, rng) = (empty.clone(), &mut Rng::with_seed(seed));
-        let highest = rng.u32(..1_200);
+        let highest = rng.u32(..1_500);
         set_some(&mut flat, |field| field.number() <= highest, rng);
         let command = decode(&flat);
         assert_eq!(Command::decode(&command.encode_to_vec()[..]), Ok(command), "seed {seed}");
@@ -173,6 +175,26 @@ fn an_encoded_entry_shows_whether_a_command_reads_the_database() {
             ShardEntry { commands: vec![command, Command::default()], ..ShardEntry::default() };
         assert_eq!(entry_reads_database(&entry.encode_to_vec()), expected, "{name}");
     }
+}
+
+/// A leader must not propose a kind that a replica of an older release would not know.
+#[test]
+fn every_generated_kind_needs_a_feature() {
+    let mut empty = empty_command();
+    for field in fields(nested(&mut empty, "generated")) {
+        let mut flat = empty.clone();
+        nested(&mut flat, "generated").set_field(&field, Value::default_value_for_field(&field));
+        let since = decode(&flat).kind.rules().feature.map(Feature::since);
+        assert!(since >= Some(Feature::GeneratedKinds.since()), "{}", field.name());
+    }
+}
+
+#[test]
+fn an_unknown_generated_kind_is_not_taken_for_a_list_of_operations() {
+    // The field `generated`, whose content is the flag with the number 1,000.
+    let command = Command::decode(&[0xC2_u8, 0x57, 3, 0xC0, 0x3E, 1][..]).unwrap();
+    assert_eq!(command.kind, CommandKind::Generated(Box::default()));
+    assert_eq!(command.kind.rules().sender, Sender::Leader);
 }
 
 #[test]

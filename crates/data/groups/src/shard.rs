@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use prost::Message as _;
 use ranch_platform::host;
-use ranch_proto::command::Author;
+use ranch_proto::command::{Author, Role};
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{
@@ -52,18 +52,20 @@ impl EntryCodec for ShardCodec {
     }
 
     fn is_continuation(command: &Command) -> bool {
-        matches!(command.kind, CommandKind::JobStep(_))
+        command.kind.rules().role == Role::OfJob
     }
 
     fn ends_entry(command: &Command) -> bool {
-        // The short steps of small moves still share entries.
-        Self::is_continuation(command)
-            || (matches!(command.kind, CommandKind::MoveStep(_))
-                && Self::work(command) > work::LIGHT_MAX)
+        match command.kind.rules().role {
+            Role::OfJob => true,
+            // The short steps of small moves still share entries.
+            Role::OfMove => Self::work(command) > work::LIGHT_MAX,
+            Role::Plain | Role::Change | Role::Transfer => false,
+        }
     }
 
     fn is_transfer(command: &Command) -> bool {
-        matches!(command.kind, CommandKind::AddParts(_) | CommandKind::Trial { .. })
+        command.kind.rules().role == Role::Transfer
     }
 
     fn is_expiry(command: &Command) -> bool {
@@ -71,12 +73,11 @@ impl EntryCodec for ShardCodec {
     }
 
     fn is_of_job(command: &Command) -> bool {
-        command.begins_job || matches!(command.kind, CommandKind::JobStep(_))
+        command.begins_job || command.kind.rules().role == Role::OfJob
     }
 
     fn is_awaited(command: &Command) -> bool {
-        matches!(command.kind, CommandKind::JobStep(_) | CommandKind::MoveStep(_))
-            || command.is_expiry()
+        matches!(command.kind.rules().role, Role::OfJob | Role::OfMove) || command.is_expiry()
     }
 
     fn work(command: &Command) -> Duration {
@@ -84,8 +85,9 @@ impl EntryCodec for ShardCodec {
     }
 
     fn retry_id(command: &Command) -> Option<u128> {
-        // Parts of a large command and internal commands have no operations, and get no retry id.
-        let has_effect = !command.ops().is_empty() || command.range_op().is_some();
+        // A list without operations only sets the totals of a restored tenant.
+        let is_empty = matches!(&command.kind, CommandKind::Ops(list) if list.ops.is_empty());
+        let has_effect = command.kind.rules().role == Role::Change && !is_empty;
         dedup_id(command).filter(|_| has_effect).map(|id| u128::from_be_bytes(id.0))
     }
 

@@ -87,8 +87,8 @@ use prost::Message;
 use ranch_platform::host;
 use ranch_proto::Command;
 use ranch_proto::CommandKind::{
-    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, JobStep, MoveStep, Ops,
-    PrepareChanges, Purge, Range, SkipRevisions, Stage, Trial, Vectors,
+    self, AddParts, Calls, Cancel, Commit, DropCopies, ExpireHistory, Generated, JobStep, MoveStep,
+    Ops, PrepareChanges, Purge, Range, SkipRevisions, Stage, Trial, Vectors,
 };
 use ranch_proto::command::{Refusal, Repeats, entry_reads_database};
 use ranch_proto::ids::{GroupId, RequestId, is_tenant_id};
@@ -96,7 +96,7 @@ use ranch_proto::phext::PHEXT_NAME_BYTES_MAX;
 use ranch_proto::schema::range_progress::State;
 use ranch_proto::schema::{
     self, CommandResult, OpResult, OpStatus, Overtaken, RangeOp, ShardEntry, StageCommit,
-    TenantCalls, op::Kind as OpKind,
+    TenantCalls, generated_kind, op::Kind as OpKind,
 };
 use range::RangeHandler;
 use repeats::repeat_answer;
@@ -309,6 +309,11 @@ impl ShardMachine {
             (ExpireHistory { .. }, _) => {
                 self.executor.expire_history(command, time, batch).map(empty)
             }
+            (Generated(generated), _) => match &generated.kind {
+                None | Some(generated_kind::Kind::Unspecified(_)) => {
+                    Ok(single_status(OpStatus::OpInvalid))
+                }
+            },
             (_, None) => Ok(refuse(command, OpStatus::OpInvalid)),
             (Purge, _) => self.purge(tenant, generation_of(command), batch).map(empty),
             (Vectors(vectors), _) => self.vectors.apply(tenant, vectors, batch),

@@ -218,7 +218,13 @@ impl State {
 
     /// Applies a command in entries of its own, until it is not postponed.
     fn propose(&mut self, command: &Command) -> CommandResult {
-        note_applied("shard", &command.kind);
+        if let CommandKind::Generated(generated) = &command.kind
+            && let Some(kind) = &generated.kind
+        {
+            note_applied("shard", kind);
+        } else {
+            note_applied("shard", &command.kind);
+        }
         for op in command.ops() {
             note_applied("op", &op.kind());
         }

@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use ranch_proto::command::OpList;
+use ranch_proto::Command;
+use ranch_proto::command::Work;
 use ranch_proto::range::step_copy_bytes;
 use ranch_proto::schema::read_request::Kind;
 use ranch_proto::schema::{measure_phext, move_step, op};
-use ranch_proto::{Command, CommandKind};
 use ranch_raft::group::SMALL_WORK_MAX;
 
 /// Work of one operation, without its text.
@@ -46,32 +46,34 @@ pub(crate) fn of_write(operations: usize, bytes: u64) -> Duration {
     OPERATION * operations.max(1) as u32 + Duration::from_micros(bytes / BYTES_PER_US)
 }
 
-/// The work of a command. For a commit, this is the work of the staged command.
+/// The work of a command, by the column `work` of its rules.
 pub(crate) fn of_command(command: &Command) -> Duration {
     let bytes = || command.encoded_len() as u64;
-    match &command.kind {
+    match command.kind.rules().work {
         // A job begins like a bulk command, so that it holds nothing while these wait.
         _ if command.begins_job => SMALL_WORK_MAX + of_write(1, bytes()),
-        CommandKind::JobStep(step) => of_write(1, bytes()) + Duration::from_micros(step.work_us),
-        CommandKind::Commit(commit) => {
-            // The parts of an uploaded text are already stored as its rows, so they cost nothing.
+        Work::Writes(operations) => of_write(operations, bytes()),
+        Work::Planned(work_us) => of_write(1, bytes()) + Duration::from_micros(work_us),
+        Work::Staged(commit) => {
+            // The parts of a staged text are already stored as its rows, so they cost nothing.
             let bytes = if commit.write.is_some() { 0 } else { commit.length };
             of_write(commit.operations as usize, bytes)
         }
         // A move changes two scrolls for each selected scroll.
-        CommandKind::Range(range) => {
+        Work::Range(range) => {
             let edits = range.links.as_ref().map_or(&[][..], |links| &links.edits);
             let edited_bytes: u64 = edits.iter().map(|edit| u64::from(edit.length)).sum();
             let operations = 2 * range.limit as usize + edits.len();
             of_write(operations, step_copy_bytes(range.limit) + edited_bytes).max(RANGE_MIN)
         }
-        CommandKind::Vectors(vectors) => {
+        Work::Vectors(vectors) => {
             let rows = vectors.scrolls.iter().map(|it| it.added.len() + it.removed.len());
             of_write(rows.sum(), bytes())
         }
-        CommandKind::DropCopies(_) => RANGE_MIN,
-        CommandKind::ExpireHistory { .. } if !command.tenant.is_empty() => EXPIRY,
-        CommandKind::MoveStep(step) => match &step.step {
+        Work::Cleanup => RANGE_MIN,
+        Work::Expiry if command.tenant.is_empty() => of_write(1, bytes()),
+        Work::Expiry => EXPIRY,
+        Work::Move(step) => match &step.step {
             Some(move_step::Step::Rows(moved)) => {
                 // A light piece would overtake the earlier ones, and the target would refuse it.
                 let work = of_write(moved.rows.len() / ROWS_PER_OPERATION, bytes());
@@ -80,9 +82,7 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             Some(move_step::Step::Release(_) | move_step::Step::Discard(_)) => REMOVAL,
             _ => of_write(1, bytes()),
         },
-        CommandKind::AddParts(add) => of_write(add.parts.len(), bytes()),
-        CommandKind::Trial { trial, .. } => of_write(trial.ops.len(), bytes()),
-        CommandKind::Ops(OpList { ops, .. }) => {
+        Work::Ops(ops) => {
             // An expired scroll is rarely in the cache, and the history keeps its text.
             let is_read = |kind| matches!(kind, op::Kind::Read | op::Kind::Expire);
             let reads = ops.iter().filter(|op| is_read(op.kind()) || op.new_line).count();
@@ -90,13 +90,6 @@ pub(crate) fn of_command(command: &Command) -> Duration {
             let appends = ops.iter().filter(|op| op.kind() == op::Kind::Append).count();
             of_write(ops.len() + appends, bytes() + reads as u64 * READ_BYTES)
         }
-        CommandKind::Stage(_)
-        | CommandKind::Cancel(_)
-        | CommandKind::Calls(_)
-        | CommandKind::ExpireHistory { .. }
-        | CommandKind::Purge
-        | CommandKind::SkipRevisions
-        | CommandKind::PrepareChanges => of_write(1, bytes()),
     }
 }
 
@@ -126,6 +119,7 @@ pub(crate) fn is_bulk_read(kind: &Kind) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ranch_proto::CommandKind;
     use ranch_proto::schema::Op;
     use ranch_proto::stage::{COMMAND_BYTES_MAX, CommandParts};
     use ranch_raft::group::ENTRY_WORK_TARGET;

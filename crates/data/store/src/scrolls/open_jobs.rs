@@ -113,7 +113,7 @@ impl OpenJob {
     fn blocks(&self, command: &Command, spans: &Spans, may_disturb: bool) -> bool {
         match (self.row.phase(), command.kind.rules().waits) {
             (_, Waits::Never) => false,
-            (_, Waits::ForUpload) => {
+            (_, Waits::ForStaged) => {
                 matches!(&command.kind, CommandKind::Stage(part) if part.upload == self.row.upload)
             }
             (Phase::WholeTenant, _) | (_, Waits::Always) => true,

@@ -154,6 +154,7 @@ pub fn check_commands() {
     let shard = include_str!("../../../../../proto/schema/shard.proto");
     let families = [
         ("shard", include_str!("../../../../../proto/src/command.rs"), "pub enum CommandKind"),
+        ("shard", shard.split_once("message GeneratedKind {").unwrap().1, "oneof kind"),
         ("op", shard.split_once("message Op {").unwrap().1, "enum Kind"),
         ("range", include_str!("../../../../../proto/schema/range.proto"), "enum Kind"),
         (
@@ -173,7 +174,7 @@ pub fn check_commands() {
             .filter(|it| !it.is_empty() && !it.starts_with("//"));
         kinds.extend(lines.map(|line| format!("{family} {}", variant_name(line))));
     }
-    kinds.retain(|kind| !kind.ends_with(" Unspecified"));
+    kinds.retain(|kind| !kind.ends_with(" Unspecified") && kind != "shard Generated");
     check(&kinds, &applied::kinds(), COMMANDS_NOT_GENERATED);
 }
 
