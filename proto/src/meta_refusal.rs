@@ -5,7 +5,7 @@
 //! refusal.
 //!
 //! Below cluster version 10, replicas store the words instead. To reword a refusal that 0.8.0 has,
-//! first copy its sentence to the store's `compat/meta.rs`.
+//! first copy its sentence to `crates/data/meta/src/compat.rs`.
 
 use std::fmt;
 

@@ -37,7 +37,7 @@ const APART: [(&[&str], &[&str], &str); 7] = [
         &["platform", "raft"],
         "these libraries have no I/O",
     ),
-    (&["raft", "store", "groups", "placement"], &["net"], "only the node has sockets"),
+    (&["raft", "store", "groups", "meta", "placement"], &["net"], "only the node has sockets"),
     (&["model"], &["proto", "front-matter"], "the specification shares no code with the product"),
 ];
 /// Libraries that only some crates may use.

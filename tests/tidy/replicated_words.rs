@@ -9,7 +9,8 @@ use crate::messages::literals;
 use crate::sources::{Source, files};
 
 /// The code that decides which rows a log entry writes.
-const STATE_MACHINES: [&str; 7] = [
+const STATE_MACHINES: [&str; 8] = [
+    "crates/data/meta/src",
     "crates/data/store/src/compat",
     "crates/data/store/src/history",
     "crates/data/store/src/meta",
@@ -21,7 +22,7 @@ const STATE_MACHINES: [&str; 7] = [
 /// What precedes a text that stays in this process: a label for an error, a check or a lint.
 const LABELS: [&str; 5] = ["assert!(", "what: \"", "reached(\"", "reason = \"", "tracing::"];
 /// The files that may ask for a refusal's words: for old cluster versions, and in place of a node.
-const WITH_WORDS: [&str; 2] = ["compat/meta.rs", "meta/in_memory.rs"];
+const WITH_WORDS: [&str; 2] = ["meta/src/compat.rs", "meta/src/in_memory.rs"];
 
 /// Names whose values differ between releases.
 const OF_THE_RELEASE: [&str; 9] = [
@@ -36,7 +37,7 @@ const OF_THE_RELEASE: [&str; 9] = [
     "awaits_upgrade()",
 ];
 /// Besides the state machines, the code that an entry's result depends on.
-const APPLIED: [&str; 2] = ["crates/data/store/src/", "proto/src/"];
+const APPLIED: [&str; 3] = ["crates/data/meta/src/", "crates/data/store/src/", "proto/src/"];
 /// The files that define these names.
 const DEFINITIONS: [&str; 2] = ["proto/src/versions.rs", "proto/src/directory.rs"];
 /// The only use in the store: a binary stops at a format that it does not know.

@@ -201,9 +201,10 @@ fn no_context_travels_in_a_task_local() {
 #[test]
 fn state_machines_are_deterministic() {
     let mut faults = Vec::new();
+    let folders = ["crates/data/meta/src", "crates/data/store/src"];
     let state: Vec<_> = files(&["rs"])
         .into_iter()
-        .filter(|file| file.path.starts_with("crates/data/store/src"))
+        .filter(|file| folders.iter().any(|folder| file.path.starts_with(folder)))
         .filter(|file| !file.path.ends_with("/tests.rs"))
         .collect();
     assert!(!state.is_empty(), "the state machines have moved: change this path");
@@ -223,6 +224,7 @@ fn servers_use_nothing_that_the_simulation_cannot_replace() {
         "crates/base/disk/src",
         "crates/base/net/src",
         "crates/data/groups/src",
+        "crates/data/meta/src",
         "crates/data/store/src",
         "raft/src",
         "node/src",

@@ -10,7 +10,7 @@ use ranch_proto::schema::meta_refusal::Code;
 use ranch_proto::schema::{KeyRecord, MetaResult, Record, RemoveKey, record::Entity};
 use ranch_proto::versions::Feature;
 
-use crate::meta::plan::{Plan, Refusal, child_keys, grants, keys};
+use crate::plan::{Plan, Refusal, child_keys, grants, keys};
 
 /// Plans a command as its cluster version did. `today` plans it by today's rules.
 pub(crate) fn plan(
@@ -175,7 +175,7 @@ fn correct_child_key(
 }
 
 /// A result as replicas store it. Before `Feature::RefusalCodes`, a refusal is its words alone.
-pub(crate) fn as_stored(directory: &Directory, mut result: MetaResult) -> MetaResult {
+pub fn as_stored(directory: &Directory, mut result: MetaResult) -> MetaResult {
     if !directory.allows(Feature::KeySuccessors) {
         result.descendants.clear();
     }

@@ -3,18 +3,17 @@
 use ranch_proto::directory::Directory;
 use ranch_proto::schema::{MetaResult, MetaStatus, meta_command::Action};
 
-use super::{CachedRing, plan, refused};
+use crate::Planner;
 
 /// Applies a command to a directory in memory, and answers like a node.
-#[doc(hidden)]
 pub fn apply_to_directory(
     directory: &mut Directory,
     action: Option<Action>,
     stamp_ms: u64,
 ) -> MetaResult {
-    let plan = match plan::plan(directory, CachedRing::default().get(directory), action, stamp_ms) {
+    let plan = match Planner::default().plan(directory, action, stamp_ms) {
         Ok(plan) => plan,
-        Err(refusal) => return refused(refusal).explained(),
+        Err(refusal) => return MetaResult::from(refusal).explained(),
     };
     let descendants = plan.ended_descendants();
     for record in plan.records {

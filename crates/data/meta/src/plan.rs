@@ -23,17 +23,19 @@ use ranch_placement::ShardRing;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::GroupId;
 use ranch_proto::schema::meta_refusal::Code;
-use ranch_proto::schema::{MetaStatus, Record, ShardRecord, meta_command::Action, record::Entity};
+use ranch_proto::schema::{
+    MetaRefusal, MetaResult, MetaStatus, Record, ShardRecord, meta_command::Action, record::Entity,
+};
 
 use crate::compat;
 
 /// The effect of a command.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// Records to put or remove, in order; none if the directory is already as requested.
-    pub(crate) records: Vec<Record>,
+    pub records: Vec<Record>,
     /// The record that the command is about, as it is afterwards.
-    pub(crate) answer: Option<Record>,
+    pub answer: Option<Record>,
 }
 
 impl Plan {
@@ -48,7 +50,7 @@ impl Plan {
     }
 
     /// The ids of the keys and grants that end with the key that this plan revokes.
-    pub(super) fn ended_descendants(&self) -> Vec<String> {
+    pub fn ended_descendants(&self) -> Vec<String> {
         let revoked_id = |record: &Record| match &record.entity {
             Some(Entity::Key(key) | Entity::Grant(key)) if key.revoked => Some(key.key_id.clone()),
             _ => None,
@@ -62,13 +64,13 @@ impl Plan {
 
 /// Why a command is refused. Replicas store this and compare their rows, so it has no words.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Refusal {
-    pub(super) status: MetaStatus,
+pub struct Refusal {
+    status: MetaStatus,
     pub(crate) code: Code,
 }
 
 impl Refusal {
-    pub(crate) const fn invalid(code: Code) -> Self {
+    pub const fn invalid(code: Code) -> Self {
         Self { status: MetaStatus::MetaInvalid, code }
     }
 
@@ -81,8 +83,16 @@ impl Refusal {
     }
 }
 
+impl From<Refusal> for MetaResult {
+    /// The result has no words. The node adds them when it answers.
+    fn from(Refusal { status, code }: Refusal) -> Self {
+        let refusal = Some(MetaRefusal { code: Some(code) });
+        Self { status: status.into(), refusal, ..Self::default() }
+    }
+}
+
 /// Plans a command with the stamp `stamp_ms`. `ring` has the shards of the directory.
-pub(super) fn plan(
+pub(crate) fn plan(
     directory: &Directory,
     ring: &ShardRing,
     command: Option<Action>,
@@ -94,7 +104,7 @@ pub(super) fn plan(
         return Err(Refusal { status: MetaStatus::MetaNotBootstrapped, code });
     }
     let today = |command| plan_command(directory, ring, command, stamp_ms);
-    let mut plan = compat::meta::plan(directory, command, stamp_ms, today)?;
+    let mut plan = compat::plan(directory, command, stamp_ms, today)?;
     plan.records.extend(tenants::after_enabling(directory, &plan.records));
     plan.records.extend(backups::after_access_change(directory, &plan.records, stamp_ms));
     Ok(plan)

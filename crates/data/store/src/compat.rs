@@ -8,7 +8,6 @@ pub(crate) mod budgets;
 pub(crate) mod change_backfill;
 pub(crate) mod copies;
 pub(crate) mod entries;
-pub(crate) mod meta;
 pub(crate) mod ranges;
 pub(crate) mod rules;
 pub(crate) mod shared_paths;

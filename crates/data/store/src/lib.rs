@@ -24,7 +24,8 @@
 //! - `db` has the database: options, batches, views, inboxes and disk space.
 //! - `scrolls` has the rows of scrolls and parts, and the tenants' totals.
 //! - `history` has the journal of changes, and earlier versions.
-//! - `shard` and `meta` execute commands for tenants and for the cluster metadata.
+//! - `shard` executes the commands of tenants.
+//! - `meta` stores the cluster metadata, whose changes `ranch-meta` plans.
 //! - `read` answers reads and searches, and exports tenants for backups.
 //! - `snapshot` compares replicas, and transfers their difference.
 
@@ -59,7 +60,7 @@ pub use history::change_rows::VERSION_COST;
 pub use history::change_waiters::Waiter;
 pub use history::clock::{CLOCK_JUMP_MS, CLOCK_TOLERANCE_MS};
 pub use inspect::{decode_pinned_until_ms, decode_usage};
-pub use meta::{FeedPosition, MetaFeed, MetaPreview, apply_to_directory};
+pub use meta::{FeedPosition, MetaFeed, MetaPreview};
 pub use ranch_search::{
     DIMENSIONS_MAX, MeaningSearch, ModelInput, PASSAGE_BYTES_MAX, Vector, estimate_tokens, halves,
     pieces,

@@ -1,7 +1,7 @@
 //! The state machine of the meta group: nodes, shards, tenants and keys.
 //!
-//! A pure function ([`plan`]) checks each command against the directory and returns the records to
-//! put or remove. This file applies them to the rows, to the directory that this process shares,
+//! The [`Planner`] checks each command against the directory, and returns the records to put
+//! or remove. This file applies them to the rows, to the directory that this process shares,
 //! and to the feed of changes. Every command is remembered by its request id, even if it was
 //! refused, so a router's retry gets the first answer. A client's retry gets it by its idempotency
 //! key ([`first_results`]).
@@ -9,8 +9,6 @@
 mod dedup;
 mod feed;
 mod first_results;
-mod in_memory;
-pub(crate) mod plan;
 mod preview;
 mod records;
 
@@ -19,19 +17,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use feed::{FeedPosition, MetaFeed};
 use first_results::FirstResults;
-pub use in_memory::apply_to_directory;
-use plan::{Plan, Refusal};
 pub use preview::MetaPreview;
 use prost::Message;
-use ranch_placement::ShardRing;
-use ranch_proto::directory::Directory;
+use ranch_meta::{Plan, Planner, Refusal, as_stored};
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::meta_command::Action;
 use ranch_proto::schema::meta_refusal::Code;
-use ranch_proto::schema::{MetaCommand, MetaEntry, MetaRefusal, MetaResult, MetaStatus};
+use ranch_proto::schema::{MetaCommand, MetaEntry, MetaResult, MetaStatus};
 use ranch_proto::versions::SupportedVersions;
 
-use crate::compat;
 use crate::db::apply::machine::{ApplyResult, Machine, check_entry};
 use crate::db::apply::request_ids::RequestIds;
 use crate::db::store::StateStore;
@@ -44,25 +38,7 @@ pub(crate) struct MetaMachine {
     feed: Arc<MetaFeed>,
     dedup: RequestIds<MetaResult>,
     first_results: FirstResults,
-    ring: CachedRing,
-}
-
-/// The ring of the current shards. Building one takes as long as hundreds of look-ups, and tenants
-/// are often added by the hundred.
-#[derive(Default)]
-struct CachedRing {
-    shards: Vec<GroupId>,
-    ring: Option<ShardRing>,
-}
-
-impl CachedRing {
-    fn get(&mut self, directory: &Directory) -> &ShardRing {
-        if !self.shards.iter().eq(directory.shards.keys()) {
-            self.shards = directory.shards.keys().copied().collect();
-            self.ring = None;
-        }
-        self.ring.get_or_insert_with(|| ShardRing::new(self.shards.iter().copied()))
-    }
+    planner: Planner,
 }
 
 impl MetaMachine {
@@ -77,7 +53,7 @@ impl MetaMachine {
         }
         feed.reset(directory);
         feed.notify();
-        Ok(Self { feed: Arc::clone(feed), dedup, first_results, ring: CachedRing::default() })
+        Ok(Self { feed: Arc::clone(feed), dedup, first_results, planner: Planner::default() })
     }
 
     /// Applies a command, unless its request id or its idempotency key is known.
@@ -88,7 +64,7 @@ impl MetaMachine {
         batch: &mut ApplyBatch,
     ) -> Result<MetaResult, StateError> {
         let Some(id) = RequestId::from_slice(&command.request_id) else {
-            return Ok(refused(Refusal::invalid(Code::NoRequestId(()))));
+            return Ok(Refusal::invalid(Code::NoRequestId(())).into());
         };
         if let Some(first) = self.dedup.find(&id)? {
             return Ok(first);
@@ -114,11 +90,7 @@ impl MetaMachine {
 
     fn run(&mut self, action: Option<Action>, stamp_ms: u64, batch: &mut ApplyBatch) -> MetaResult {
         let is_recovery = matches!(action, Some(Action::Recover(_)));
-        let plan = {
-            let directory = self.feed.directory().read();
-            let ring = self.ring.get(&directory);
-            plan::plan(&directory, ring, action, stamp_ms)
-        };
+        let plan = self.planner.plan(&self.feed.directory().read(), action, stamp_ms);
         let result = match plan {
             Ok(plan) => {
                 if is_recovery {
@@ -126,9 +98,9 @@ impl MetaMachine {
                 }
                 self.execute(plan, batch)
             }
-            Err(refusal) => refused(refusal),
+            Err(refusal) => refusal.into(),
         };
-        compat::meta::as_stored(&self.feed.directory().read(), result)
+        as_stored(&self.feed.directory().read(), result)
     }
 
     fn execute(&self, plan: Plan, batch: &mut ApplyBatch) -> MetaResult {
@@ -176,10 +148,4 @@ impl Machine for MetaMachine {
     fn publish(&mut self) {
         self.feed.notify();
     }
-}
-
-/// Without the refusal's words, which the node adds when it answers.
-fn refused(Refusal { status, code }: Refusal) -> MetaResult {
-    let refusal = Some(MetaRefusal { code: Some(code) });
-    MetaResult { status: status.into(), refusal, ..MetaResult::default() }
 }

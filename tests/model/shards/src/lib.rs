@@ -10,7 +10,7 @@ mod script;
 mod shards;
 mod state;
 
-pub use ranch_store::apply_to_directory;
+pub use ranch_meta::apply_to_directory;
 pub use script::{Fault, Script, Trigger};
 pub use shards::{MemoryShards, RecordedCall};
 pub use state::{EPOCH_MS, OLD_PHEXT, State};

@@ -1,5 +1,6 @@
 //! The meta group in memory, and the directory with which it starts.
 
+use ranch_meta::apply_to_directory;
 use ranch_proto::api_key::KeyHash;
 use ranch_proto::schema::{
     ClusterRecord, KeyRecord, MetaCommand, MetaResult, NodeRecord, Record, Role, ShardRecord,
@@ -7,7 +8,6 @@ use ranch_proto::schema::{
 };
 use ranch_proto::versions::FORMATS;
 use ranch_proto::{Directory, NodeId, ReplicaId};
-use ranch_store::apply_to_directory;
 
 use crate::applied::note_applied;
 

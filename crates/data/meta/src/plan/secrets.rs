@@ -44,7 +44,7 @@ mod tests {
     use ranch_proto::schema::{ClusterRecord, MetaStatus, meta_command::Action};
 
     use super::*;
-    use crate::meta::apply_to_directory;
+    use crate::apply_to_directory;
 
     fn at_version(version: u32) -> Directory {
         let mut directory = Directory::default();

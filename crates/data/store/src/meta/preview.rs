@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use ranch_meta::Planner;
 use ranch_proto::directory::Directory;
 use ranch_proto::ids::{GroupId, RequestId};
 use ranch_proto::schema::{LogId, MetaEntry, MetaResult, MetaStatus, Suspension};
 
+use super::MetaFeed;
 use super::first_results::FirstResults;
-use super::{CachedRing, MetaFeed, plan};
 use crate::db::apply::request_ids::RequestIds;
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
@@ -23,7 +24,7 @@ pub struct MetaPreview {
     directory: Directory,
     dedup: RequestIds<MetaResult>,
     first_results: FirstResults,
-    ring: CachedRing,
+    planner: Planner,
 }
 
 impl MetaPreview {
@@ -35,7 +36,7 @@ impl MetaPreview {
         let directory = feed.directory().read().clone();
         let dedup = RequestIds::load(store, GroupId::META)?;
         let first_results = FirstResults::load(store)?;
-        Ok(Self { directory, dedup, first_results, ring: CachedRing::default() })
+        Ok(Self { directory, dedup, first_results, planner: Planner::default() })
     }
 
     /// Runs the next entry, and returns a suspension for each credential that it ends.
@@ -63,8 +64,7 @@ impl MetaPreview {
             if first.is_some() {
                 continue;
             }
-            let ring = self.ring.get(&self.directory);
-            let plan = plan::plan(&self.directory, ring, command.action, entry.stamp_ms);
+            let plan = self.planner.plan(&self.directory, command.action, entry.stamp_ms);
             if let Some(request) = command.idempotency {
                 let status =
                     if plan.is_ok() { MetaStatus::MetaOk } else { MetaStatus::MetaInvalid };

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use prost::Message as _;
+use ranch_meta::apply_to_directory;
 use ranch_proto::Pattern;
 use ranch_proto::child_key::{CREATIONS_MAX, DEPTH_MAX, KEYS_MAX, RECORDS_MAX, WINDOW_MS};
 use ranch_proto::directory::Directory;
@@ -13,7 +14,6 @@ use ranch_proto::schema::{
     TenantPurged, TenantRecord, meta_command::Action, meta_refusal::Code, patch_tenant::Field,
 };
 use ranch_proto::versions::{FORMATS, Feature};
-use ranch_store::apply_to_directory;
 
 use crate::meta_support::{Meta, add, bootstrap, key, tenant};
 
