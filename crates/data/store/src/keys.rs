@@ -33,7 +33,7 @@ pub use ranch_proto::KeyError;
 use ranch_proto::ids::GroupId;
 pub use read::{
     ScrollKey, coordinate_part, last_number, read_calls, read_copy, read_erasure, read_expiry,
-    read_head, read_index, read_phext, read_scroll, read_upload, read_usage, scroll_part,
+    read_head, read_index, read_phext, read_scroll, read_staged_command, read_usage, scroll_part,
     split_scroll_part,
 };
 pub use transfer::{Transfer, fence, moved_key, tenant_of, tenant_ranges, without_group};
@@ -91,9 +91,10 @@ pub enum Kind {
     Idempotent = 0x31,
     /// The expiry of an idempotency key. Rest: `stamp_ms u64 tenant 0x00 key[16]`.
     IdempotentExpiry = 0x32,
-    /// A staged command whose parts are still arriving. Rest: `tenant 0x00 upload[16]`.
+    /// A staged command whose parts are still arriving. Rest: `tenant 0x00 request_id[16]`. The
+    /// kind keeps its released name, which `ranch debug` prints.
     Upload = 0x33,
-    /// A part of an upload. Rest: `tenant 0x00 upload[16] part u32`.
+    /// A part of a staged command. Rest: `tenant 0x00 request_id[16] part u32`.
     Staged = 0x34,
     /// A tenant's large commands that have begun and not ended. Rest: `tenant`.
     Job = 0x35,
@@ -483,16 +484,16 @@ pub fn clock(group: GroupId) -> Vec<u8> {
     of_group(group, Kind::Clock, &[])
 }
 
-/// Key of an upload in progress.
+/// Key of a staged command whose parts are still arriving.
 #[must_use]
-pub fn upload(group: GroupId, tenant: &str, upload: &[u8; 16]) -> Vec<u8> {
-    of_tenant(group, Kind::Upload, tenant, &[upload])
+pub fn staged_command(group: GroupId, tenant: &str, request_id: &[u8; 16]) -> Vec<u8> {
+    of_tenant(group, Kind::Upload, tenant, &[request_id])
 }
 
-/// Key of a part of an upload.
+/// Key of a part of a staged command.
 #[must_use]
-pub fn staged(group: GroupId, tenant: &str, upload: &[u8; 16], part: u32) -> Vec<u8> {
-    of_tenant(group, Kind::Staged, tenant, &[upload, &part.to_be_bytes()])
+pub fn staged(group: GroupId, tenant: &str, request_id: &[u8; 16], part: u32) -> Vec<u8> {
+    of_tenant(group, Kind::Staged, tenant, &[request_id, &part.to_be_bytes()])
 }
 
 /// Key of a directory record, by its type and its id within the type.

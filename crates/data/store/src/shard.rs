@@ -104,7 +104,7 @@ pub use scroll_executor::{ENTRY_LOAD_BYTES_MAX, READ_BYTES_MAX};
 use scroll_executor::{ScrollExecutor, generation_of};
 use staging::Staging;
 pub use staging::{STAGED_MS, STAGED_TENANT_MAX};
-pub(crate) use staging::{abandoned_uploads, first_upload_number};
+pub(crate) use staging::{first_text_number, tenants_with_abandoned_commands};
 use vectors::VectorWriter;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -154,7 +154,7 @@ pub(crate) struct EntryTime {
     index: u64,
     /// The leader's clock, which may be wrong: for display.
     pub(crate) stamp_ms: u64,
-    /// The shard's age: decides which keys and uploads have expired.
+    /// The shard's age: decides which keys and staged commands have expired.
     age_ms: u64,
     /// Decides which earlier versions have expired.
     pub(crate) expiry: Expiry,

@@ -1,8 +1,8 @@
 //! Large writes of which only the text was staged, as routers sent them up to release 0.5.0.
 //!
 //! The parts of a text are written to the rows that its scroll will use, so a commit only has to
-//! refer to them. These rows are numbered by the log position at which the upload began. A part
-//! that is repeated after the commit therefore begins a new upload, and cannot touch the scroll.
+//! refer to them. These rows are numbered by the log position at which the text began. A part
+//! that is repeated after the commit therefore begins a new text, and cannot touch the scroll.
 
 use ranch_proto::ids::RequestId;
 use ranch_proto::schema::{CommandResult, Op, StageCommit, StagePart, op::Kind};
@@ -57,7 +57,7 @@ fn text(
     Ok(Some(UploadedText { rows, hash: Some(u128::from_be_bytes(hash)), start }))
 }
 
-/// Whether a part of an uploaded text is valid. The text must be too long for read operations, and
+/// Whether a part of a staged text is valid. The text must be too long for read operations, and
 /// the part must have exactly the expected size. Unless it belongs to a file, the part must be
 /// UTF-8, except for characters that are split between it and its neighbours.
 pub(crate) fn is_part_of_text(part: &StagePart) -> bool {

@@ -127,12 +127,12 @@ pub fn read_expiry(key: &[u8]) -> Result<(u64, &str, [u8; 16]), KeyError> {
     }
 }
 
-/// Tenant and id of a [`Kind::Upload`] key.
-pub fn read_upload(key: &[u8]) -> Result<(&str, [u8; 16]), KeyError> {
+/// Tenant and request id of a staged command's key ([`Kind::Upload`]).
+pub fn read_staged_command(key: &[u8]) -> Result<(&str, [u8; 16]), KeyError> {
     let (_, mut rest) = rest(key, &[Kind::Upload], "an upload")?;
     let tenant = ended_text(&mut rest, "tenant")?;
-    let (upload, rest) = rest.split_first_chunk().ok_or(KeyError::Truncated { part: "id" })?;
-    if rest.is_empty() { Ok((tenant, *upload)) } else { Err(KeyError::Overlong { part: "id" }) }
+    let (id, rest) = rest.split_first_chunk().ok_or(KeyError::Truncated { part: "id" })?;
+    if rest.is_empty() { Ok((tenant, *id)) } else { Err(KeyError::Overlong { part: "id" }) }
 }
 
 /// The part of a [`Kind::Header`] or [`Kind::Body`] key after the tenant: `phext 0x00 coordinate`.

@@ -1,5 +1,5 @@
-//! Finds the uploads and the copies of long texts whose clients have left, the kept reads that have
-//! expired, and the parts that are still to be freed.
+//! Finds the uploads, staged commands and copies of long texts whose clients have left, the kept
+//! reads that have expired, and the parts that are still to be freed.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::keys::{self, ContentsKeys, Kind};
 use crate::scrolls::contents::freeing::entry_parts_max;
 use crate::scrolls::contents::rows::{UploadRow, decode_row};
 use crate::scrolls::contents::uploads::EXPIRED_MAX;
-use crate::shard::{Clock, abandoned_uploads, expired_reads};
+use crate::shard::{Clock, expired_reads, tenants_with_abandoned_commands};
 
 /// Time without a new copy after which a tenant's copies are dropped. A router gives up earlier.
 const IDLE_MS: u64 = 60_000;
@@ -45,8 +45,8 @@ pub(crate) fn commands(
         Ok(true)
     })?;
     let age_ms = Clock::load(store, group)?.age_at(now_ms);
-    let mut commands: Vec<_> =
-        abandoned_uploads(store, group, age_ms)?.iter().map(|it| command(it, &[])).collect();
+    let staging = tenants_with_abandoned_commands(store, group, age_ms)?;
+    let mut commands: Vec<_> = staging.iter().map(|it| command(it, &[])).collect();
     for (tenant, (_, copies)) in tenants.iter().filter(|(_, (is_copying, _))| !is_copying) {
         commands.extend(copies.chunks(DROPPED_MAX).map(|copies| command(tenant, copies)));
     }

@@ -88,7 +88,7 @@ impl JobHandler<'_> {
             // The leader has not learnt the cluster version at which its predecessor began a job.
             return Ok(postponed());
         }
-        let (upload, length, encoded) = match &command.kind {
+        let (staged_id, length, encoded) = match &command.kind {
             CommandKind::Commit(commit) if self.staging.hand_over(tenant, commit, batch) => {
                 (commit.upload.clone(), commit.length, Vec::new())
             }
@@ -103,7 +103,7 @@ impl JobHandler<'_> {
         let mut job = Job {
             id: time.index,
             command: Some(without_names(command)),
-            upload,
+            upload: staged_id,
             length,
             age_ms: time.age_ms,
             is_repeated: first.is_some(),

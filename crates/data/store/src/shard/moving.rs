@@ -14,7 +14,7 @@ use ranch_proto::{Command, CommandKind, ShardError};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::scroll_executor::generation_of;
-use super::staging::first_upload_number;
+use super::staging::first_text_number;
 use super::{
     EntryTime, OK, ShardMachine, dedup_id, postponed, repeated_answer_without_texts, single_status,
 };
@@ -237,7 +237,7 @@ impl ShardMachine {
             fence.set_state(State::Open);
             self.executor.clocks.continue_at(tenant, handover.expiry_clock_ms)?;
             fence.upload_offset =
-                handover.next_upload.saturating_sub(first_upload_number(time.index));
+                handover.next_upload.saturating_sub(first_text_number(time.index));
         }
         Ok(Some(fence))
     }

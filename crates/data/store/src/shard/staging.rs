@@ -1,16 +1,16 @@
 //! Staged commands: a command too large for one log entry arrives in parts, which are stored until
 //! another entry commits them or they expire.
 //!
-//! An upload is identified by its tenant and id. Its first part reserves the bytes of all parts, so
-//! concurrent uploads cannot take each other's space. An upload without new parts loses its
-//! reservation to others after seconds, and expires after minutes, by the shard's age. The state in
-//! memory always matches the upload rows. The parts themselves are only in rows, except for those
-//! of the current batch.
+//! A staged command is identified by its tenant and request id. Its first part reserves the bytes
+//! of all parts, so concurrent commands cannot take each other's space. A command without new parts
+//! loses its reservation to others after seconds, and expires after minutes, by the shard's age.
+//! The state in memory always matches the commands' rows. The parts themselves are only in rows,
+//! except for those of the current batch.
 //!
 //! ```text
-//! upload = 0x01 age_ms u64 length u64 parts u32 received u64[4]      big-endian, bit n: part n
-//!        | 0x02 … the same, then number u64                             for a text
-//! staged = bytes
+//! command = 0x01 age_ms u64 length u64 parts u32 received u64[4]     big-endian, bit n: part n
+//!         | 0x02 … the same, then number u64                         for a text
+//! part    = bytes
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -31,59 +31,61 @@ use crate::error::StateError;
 use crate::keys::{self, Kind};
 use crate::value::TextRows;
 
-/// How long an upload is kept after its last part, by the shard's age.
+/// How long a staged command is kept after its last part, by the shard's age.
 pub const STAGED_MS: u64 = 10 * 60 * 1000;
 /// Maximum staged bytes of a tenant: two of the largest commands.
 pub const STAGED_TENANT_MAX: u64 = 2 * STAGED_BYTES_MAX;
 /// Maximum staged bytes of all tenants of a shard.
 const STAGED_SHARD_MAX: u64 = 1 << 30;
-/// Time without a new part after which an upload may be deleted if others need its space. It
-/// exceeds the time for which a live router retries a part.
+/// Time without a new part after which a staged command may be deleted if others need its space.
+/// It exceeds the time for which a live router retries a part.
 const IDLE_MS: u64 = 15_000;
-/// The same time if nobody needs the space.
+/// Time without a new part after which a staged command is deleted even if nobody needs its space.
 const ABANDONED_MS: u64 = 45_000;
 
+/// The name of these rows in errors, which matches their [`Kind`].
+const ROW: &str = "upload";
 const VERSION: u8 = 1;
 const VERSION_OF_TEXT: u8 = 2;
 const WORDS: usize = 4;
 const _: () = assert!(SCROLL_MAX as usize <= WORDS * 64 * UPLOADED_PIECE_BYTES);
 const _: () = assert!(STAGE_PARTS_MAX as usize <= WORDS * 64, "a bit for each part");
 
-type UploadId = (String, [u8; 16]);
+type StagedId = (String, [u8; 16]);
 
-/// An upload whose command has not been committed.
+/// A staged command that has not been committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Upload {
+pub(crate) struct StagedCommand {
     /// The shard's age when the last part arrived.
     age_ms: u64,
     length: u64,
     parts: u32,
     /// A bit for each part.
     received: [u64; WORDS],
-    /// The number of the rows, if the upload is a [staged text](crate::compat::staged_texts).
+    /// The number of the rows, if this is a [staged text](crate::compat::staged_texts).
     pub(crate) text: Option<u64>,
 }
 
-/// The uploads of a shard.
+/// The staged commands of a shard.
 pub(crate) struct Staging {
     store: Arc<StateStore>,
     group: GroupId,
-    uploads: BTreeMap<UploadId, Upload>,
+    commands: BTreeMap<StagedId, StagedCommand>,
     /// Parts of the current batch, which the database does not have yet.
     pending: HashMap<Vec<u8>, Bytes>,
-    /// The number for the next upload of a text.
+    /// The number for the rows of the next text.
     next_number: u64,
     /// The part of `next_number` that is specific to the current tenant.
     number_offset: u64,
 }
 
 impl Staging {
-    /// Loads the uploads from their rows.
+    /// Loads the staged commands from their rows.
     pub(super) fn load(store: &Arc<StateStore>, group: GroupId) -> Result<Self, StateError> {
         Ok(Self {
             store: Arc::clone(store),
             group,
-            uploads: read_uploads(store, group)?,
+            commands: read_commands(store, group)?,
             pending: HashMap::new(),
             next_number: 0,
             number_offset: 0,
@@ -92,10 +94,10 @@ impl Staging {
 
     /// Begins the entry with this index, which must have fewer than 2^16 parts.
     pub(super) fn begin_entry(&mut self, index: u64) {
-        (self.next_number, self.number_offset) = (first_upload_number(index), 0);
+        (self.next_number, self.number_offset) = (first_text_number(index), 0);
     }
 
-    /// Begins a command of a tenant. `offset` is added to the numbers of its uploads, so that they
+    /// Begins a command of a tenant. `offset` is added to the numbers of its texts, so that they
     /// exceed the numbers that its earlier shards have used.
     pub(super) fn begin_command(&mut self, offset: u64) {
         self.next_number = self.next_number - self.number_offset + offset;
@@ -109,8 +111,7 @@ impl Staging {
         self.next_number - 1
     }
 
-    /// Adopts an upload row of a tenant that moves to this shard. The upload's idle time starts
-    /// again.
+    /// Adopts a staged command of a tenant that moves to this shard. Its idle time starts again.
     pub(super) fn adopt(
         &mut self,
         key: &[u8],
@@ -118,11 +119,10 @@ impl Staging {
         age_ms: u64,
         batch: &mut ApplyBatch,
     ) -> Result<(), StateError> {
-        let (tenant, id) =
-            keys::read_upload(key).map_err(|source| StateError::Key { what: "upload", source })?;
-        let upload = Upload { age_ms, ..Upload::decode(row)? };
-        batch.put(key, upload.encode());
-        self.uploads.insert((tenant.to_owned(), id), upload);
+        let (tenant, id) = read_key(key)?;
+        let staged = StagedCommand { age_ms, ..StagedCommand::decode(row)? };
+        batch.put(key, staged.encode());
+        self.commands.insert((tenant.to_owned(), id), staged);
         Ok(())
     }
 
@@ -134,31 +134,36 @@ impl Staging {
         age_ms: u64,
         batch: &mut ApplyBatch,
     ) -> OpStatus {
-        let Some(upload) = upload_of(part) else { return OpStatus::OpInvalid };
-        let id = (tenant.to_owned(), upload);
+        let Some(request_id) = request_id_of(part) else { return OpStatus::OpInvalid };
+        let id = (tenant.to_owned(), request_id);
         let text = part.is_text.then_some(self.next_number);
         self.next_number += 1;
-        let new =
-            Upload { age_ms, length: part.length, parts: part.parts, received: [0; WORDS], text };
-        let shape = |upload: &Upload| (upload.length, upload.parts, upload.text.is_some());
-        let known = self.uploads.get(&id).map(shape);
+        let new = StagedCommand {
+            age_ms,
+            length: part.length,
+            parts: part.parts,
+            received: [0; WORDS],
+            text,
+        };
+        let shape = |staged: &StagedCommand| (staged.length, staged.parts, staged.text.is_some());
+        let known = self.commands.get(&id).map(shape);
         if known.is_some_and(|known| known != shape(&new)) {
             return OpStatus::OpInvalid;
         }
         if known.is_none() && !self.make_room(tenant, part.length, age_ms, batch) {
             return OpStatus::OpStagingFull;
         }
-        let known = self.uploads.entry(id).or_insert(new);
+        let known = self.commands.entry(id).or_insert(new);
         known.age_ms = known.age_ms.max(age_ms);
         known.received[part.part as usize / 64] |= 1 << (part.part % 64);
-        batch.put(keys::upload(self.group, tenant, &upload), known.encode());
-        let key = known.part_key(self.group, tenant, &upload, part.part);
+        batch.put(keys::staged_command(self.group, tenant, &request_id), known.encode());
+        let key = known.part_key(self.group, tenant, &request_id, part.part);
         batch.put(&key, &part.bytes);
         self.pending.insert(key, part.bytes.clone());
         OpStatus::OpOk
     }
 
-    /// Whether `length` bytes more fit, if necessary after idle uploads are deleted.
+    /// Whether `length` bytes more fit, if necessary after idle commands are deleted.
     fn make_room(
         &mut self,
         tenant: &str,
@@ -169,18 +174,18 @@ impl Staging {
         if self.has_room(tenant, length) {
             return true;
         }
-        self.delete_if(|upload| upload.age_ms.saturating_add(IDLE_MS) < age_ms, batch);
+        self.delete_if(|staged| staged.age_ms.saturating_add(IDLE_MS) < age_ms, batch);
         self.has_room(tenant, length)
     }
 
     fn has_room(&self, tenant: &str, length: u64) -> bool {
-        let all = self.uploads.values().map(|upload| upload.length).sum::<u64>();
-        let own = self.uploads.iter().filter(|(id, _)| id.0 == tenant);
-        let own = own.map(|(_, upload)| upload.length).sum::<u64>();
+        let all = self.commands.values().map(|staged| staged.length).sum::<u64>();
+        let own = self.commands.iter().filter(|(id, _)| id.0 == tenant);
+        let own = own.map(|(_, staged)| staged.length).sum::<u64>();
         own + length <= STAGED_TENANT_MAX && all + length <= STAGED_SHARD_MAX
     }
 
-    /// The whole command, if all parts of its upload match `commit`.
+    /// The whole command, if all of its parts match `commit`.
     pub(super) fn assemble(
         &mut self,
         tenant: &str,
@@ -203,14 +208,14 @@ impl Staging {
         Ok(matches.then(|| whole.into()))
     }
 
-    /// The upload of a commit, if it matches and has all parts.
+    /// The staged command of a commit, if it matches and has all parts.
     pub(crate) fn complete(
         &self,
         tenant: &str,
         commit: &StageCommit,
-    ) -> Option<(UploadId, &Upload)> {
+    ) -> Option<(StagedId, &StagedCommand)> {
         let id = (tenant.to_owned(), commit.upload.as_ref().try_into().ok()?);
-        let known = self.uploads.get(&id)?;
+        let known = self.commands.get(&id)?;
         let same = (known.length, known.parts) == (commit.length, commit.parts)
             && known.text.is_some() == commit.write.is_some();
         (same && known.is_complete()).then_some((id, known))
@@ -218,19 +223,19 @@ impl Staging {
 
     pub(crate) fn read_part<T>(
         &self,
-        (tenant, id): &UploadId,
-        upload: &Upload,
+        (tenant, id): &StagedId,
+        staged: &StagedCommand,
         part: u32,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<T, StateError> {
-        let key = upload.part_key(self.group, tenant, id, part);
+        let key = staged.part_key(self.group, tenant, id, part);
         if let Some(bytes) = self.pending.get(&key) {
             return Ok(read(bytes));
         }
-        Ok(read(&self.store.get(&key)?.ok_or(StateError::Row { what: "upload" })?))
+        Ok(read(&self.store.get(&key)?.ok_or(StateError::Row { what: ROW })?))
     }
 
-    /// Deletes the upload of a finished command. `keeps_parts` says that a scroll uses them.
+    /// Deletes a staged command that has run. Its parts stay if a scroll or a job uses them.
     pub(crate) fn remove(
         &mut self,
         tenant: &str,
@@ -238,9 +243,9 @@ impl Staging {
         keeps_parts: bool,
         batch: &mut ApplyBatch,
     ) {
-        let Ok(upload) = commit.upload.as_ref().try_into() else { return };
-        let id = (tenant.to_owned(), upload);
-        if let Some(known) = self.uploads.get_mut(&id).filter(|_| keeps_parts) {
+        let Ok(request_id) = commit.upload.as_ref().try_into() else { return };
+        let id = (tenant.to_owned(), request_id);
+        if let Some(known) = self.commands.get_mut(&id).filter(|_| keeps_parts) {
             known.received = [0; WORDS];
         }
         self.delete(&id, batch);
@@ -260,41 +265,41 @@ impl Staging {
         is_complete
     }
 
-    /// Deletes the uploads of a tenant whose routers have stopped sending.
+    /// Deletes a tenant's staged commands whose routers have stopped sending.
     pub(super) fn drop_abandoned(&mut self, tenant: &str, age_ms: u64, batch: &mut ApplyBatch) {
         let found =
-            self.uploads.iter().filter(|(id, it)| id.0 == tenant && it.is_abandoned(age_ms));
+            self.commands.iter().filter(|(id, it)| id.0 == tenant && it.is_abandoned(age_ms));
         for id in found.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.delete(&id, batch);
         }
     }
 
-    fn delete_if(&mut self, condition: impl Fn(&Upload) -> bool, batch: &mut ApplyBatch) {
-        let found = self.uploads.iter().filter(|(_, upload)| condition(upload));
+    fn delete_if(&mut self, condition: impl Fn(&StagedCommand) -> bool, batch: &mut ApplyBatch) {
+        let found = self.commands.iter().filter(|(_, staged)| condition(staged));
         for id in found.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.delete(&id, batch);
         }
     }
 
-    fn delete(&mut self, id: &UploadId, batch: &mut ApplyBatch) {
-        let Some(upload) = self.uploads.remove(id) else { return };
-        for part in (0..upload.parts).filter(|&part| upload.has(part)) {
-            let key = upload.part_key(self.group, &id.0, &id.1, part);
+    fn delete(&mut self, id: &StagedId, batch: &mut ApplyBatch) {
+        let Some(staged) = self.commands.remove(id) else { return };
+        for part in (0..staged.parts).filter(|&part| staged.has(part)) {
+            let key = staged.part_key(self.group, &id.0, &id.1, part);
             self.pending.remove(&key);
             batch.delete(key);
         }
-        batch.delete(keys::upload(self.group, &id.0, &id.1));
+        batch.delete(keys::staged_command(self.group, &id.0, &id.1));
     }
 }
 
 impl Component for Staging {
     fn delete_expired(&mut self, age_ms: u64, batch: &mut ApplyBatch) -> Result<(), StateError> {
-        self.delete_if(|upload| upload.age_ms.saturating_add(STAGED_MS) < age_ms, batch);
+        self.delete_if(|staged| staged.age_ms.saturating_add(STAGED_MS) < age_ms, batch);
         Ok(())
     }
 
     fn forget_tenant(&mut self, tenant: &str) {
-        self.uploads.retain(|id, _| id.0 != tenant);
+        self.commands.retain(|id, _| id.0 != tenant);
         for kind in [Kind::Staged, Kind::BodyPart] {
             let (low, high) = keys::tenant_bounds(kind, self.group, tenant);
             self.pending.retain(|key, _| !(&low..&high).contains(&key));
@@ -307,7 +312,7 @@ impl Component for Staging {
     }
 }
 
-impl Upload {
+impl StagedCommand {
     fn part_key(&self, group: GroupId, tenant: &str, id: &[u8; 16], part: u32) -> Vec<u8> {
         let Some(number) = self.text else { return keys::staged(group, tenant, id, part) };
         let since = TextRows::uploaded(number, 0).since;
@@ -361,42 +366,45 @@ impl Upload {
                 text,
             })
         };
-        let upload = parts().filter(|upload| upload.parts as usize <= WORDS * 64);
-        upload.ok_or(StateError::Row { what: "upload" })
+        let staged = parts().filter(|staged| staged.parts as usize <= WORDS * 64);
+        staged.ok_or(StateError::Row { what: ROW })
     }
 }
 
-/// The tenants that have abandoned uploads at this age of the shard.
-pub(crate) fn abandoned_uploads(
+/// The tenants that have abandoned staged commands at this age of the shard.
+pub(crate) fn tenants_with_abandoned_commands(
     store: &StateStore,
     group: GroupId,
     age_ms: u64,
 ) -> Result<BTreeSet<String>, StateError> {
-    let uploads = read_uploads(store, group)?.into_iter();
-    Ok(uploads.filter(|(_, upload)| upload.is_abandoned(age_ms)).map(|(id, _)| id.0).collect())
+    let commands = read_commands(store, group)?.into_iter();
+    Ok(commands.filter(|(_, staged)| staged.is_abandoned(age_ms)).map(|(id, _)| id.0).collect())
 }
 
-fn read_uploads(
+fn read_commands(
     store: &StateStore,
     group: GroupId,
-) -> Result<BTreeMap<UploadId, Upload>, StateError> {
-    let mut uploads = BTreeMap::new();
+) -> Result<BTreeMap<StagedId, StagedCommand>, StateError> {
+    let mut commands = BTreeMap::new();
     store.for_each(keys::kind_bounds(group, Kind::Upload), |key, row| {
-        let (tenant, id) =
-            keys::read_upload(key).map_err(|source| StateError::Key { what: "upload", source })?;
-        uploads.insert((tenant.to_owned(), id), Upload::decode(row)?);
+        let (tenant, id) = read_key(key)?;
+        commands.insert((tenant.to_owned(), id), StagedCommand::decode(row)?);
         Ok(true)
     })?;
-    Ok(uploads)
+    Ok(commands)
 }
 
-/// The lowest number of an upload that begins in the entry with this index.
-pub(crate) fn first_upload_number(index: u64) -> u64 {
+fn read_key(key: &[u8]) -> Result<(&str, [u8; 16]), StateError> {
+    keys::read_staged_command(key).map_err(|source| StateError::Key { what: ROW, source })
+}
+
+/// The lowest number of a text that begins in the entry with this index.
+pub(crate) fn first_text_number(index: u64) -> u64 {
     index << 16
 }
 
-/// The id of the upload that a valid part belongs to.
-fn upload_of(part: &StagePart) -> Option<[u8; 16]> {
+/// The request id of the staged command that a valid part belongs to.
+fn request_id_of(part: &StagePart) -> Option<[u8; 16]> {
     if part.is_text {
         return part.upload.as_ref().try_into().ok().filter(|_| is_part_of_text(part));
     }
@@ -414,8 +422,13 @@ mod tests {
 
     #[test]
     fn rows_match_the_golden_bytes() {
-        let upload =
-            Upload { age_ms: 0x0102, length: 3, parts: 66, received: [1, 2, 0, 4], text: None };
+        let staged = StagedCommand {
+            age_ms: 0x0102,
+            length: 3,
+            parts: 66,
+            received: [1, 2, 0, 4],
+            text: None,
+        };
         let bytes = [
             &[1_u8][..],
             &[0, 0, 0, 0, 0, 0, 1, 2],
@@ -426,14 +439,14 @@ mod tests {
             &[0; 8],
             &[0, 0, 0, 0, 0, 0, 0, 4],
         ];
-        assert_eq!(upload.encode(), bytes.concat());
-        assert_eq!(Upload::decode(&upload.encode()).unwrap(), upload);
-        let text = Upload { text: Some(5), ..upload };
+        assert_eq!(staged.encode(), bytes.concat());
+        assert_eq!(StagedCommand::decode(&staged.encode()).unwrap(), staged);
+        let text = StagedCommand { text: Some(5), ..staged };
         assert_eq!(text.encode(), [&[2], &bytes.concat()[1..], &5_u64.to_be_bytes()].concat());
-        assert_eq!(Upload::decode(&text.encode()).unwrap(), text);
-        assert!(upload.has(0) && upload.has(65) && !upload.has(1) && !upload.is_complete());
-        for damaged in [&upload.encode()[..52], &[2; 53], &[upload.encode(), vec![0]].concat()] {
-            assert!(matches!(Upload::decode(damaged), Err(StateError::Row { what: "upload" })));
+        assert_eq!(StagedCommand::decode(&text.encode()).unwrap(), text);
+        assert!(staged.has(0) && staged.has(65) && !staged.has(1) && !staged.is_complete());
+        for damaged in [&staged.encode()[..52], &[2; 53], &[staged.encode(), vec![0]].concat()] {
+            assert!(matches!(StagedCommand::decode(damaged), Err(StateError::Row { what: ROW })));
         }
     }
 }

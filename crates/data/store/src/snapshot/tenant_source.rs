@@ -30,7 +30,7 @@ use crate::keys::{self, Kind, Transfer};
 use crate::read::expiry::ShardExpiry;
 use crate::read::reader::ShardReader;
 use crate::scrolls::contents::rows::listed_part_key;
-use crate::shard::{Clock, decode_fence, digest_after, first_upload_number};
+use crate::shard::{Clock, decode_fence, digest_after, first_text_number};
 use crate::snapshot::row_hasher::RowHasher;
 
 /// Maximum bytes of rows in one command. A longer value is split.
@@ -218,7 +218,7 @@ fn send_last_rows(
     let applied = view.get(&keys::applied(group))?;
     let applied = decode_applied(applied.as_deref().unwrap_or_default())?;
     let next_upload =
-        fence.upload_offset + first_upload_number(last_index(&applied).unwrap_or(0) + 1);
+        fence.upload_offset + first_text_number(last_index(&applied).unwrap_or(0) + 1);
     let last = Some(Handover { next_upload, ..Handover::default() });
     let rows = MovedRows { last, ..sender.take() };
     sender.send(MovePiece::Changed(rows))

@@ -53,7 +53,10 @@ fn state_keys_are_these_bytes() {
         ),
         (keys::journal(SHARD, "will", 258), b"\x01\x02\x03\x04\x26will\0\0\0\0\0\0\0\x01\x02"),
         (keys::changes_state(SHARD), b"\x01\x02\x03\x04\x39"),
-        (keys::upload(SHARD, "will", &HASH), b"\x01\x02\x03\x04\x33will\x000123456789abcdef"),
+        (
+            keys::staged_command(SHARD, "will", &HASH),
+            b"\x01\x02\x03\x04\x33will\x000123456789abcdef",
+        ),
         (
             keys::staged(SHARD, "will", &HASH, 258),
             b"\x01\x02\x03\x04\x34will\x000123456789abcdef\0\0\x01\x02",
@@ -109,7 +112,10 @@ fn state_keys_are_read_back() {
     assert_eq!(keys::read_index(&keys::dedup(GroupId::META, 9)), Ok(9));
     let expiry = keys::idempotent_expiry(SHARD, MS, "will", &HASH);
     assert_eq!(keys::read_expiry(&expiry), Ok((MS, "will", HASH)));
-    assert_eq!(keys::read_upload(&keys::upload(SHARD, "will", &HASH)), Ok(("will", HASH)));
+    assert_eq!(
+        keys::read_staged_command(&keys::staged_command(SHARD, "will", &HASH)),
+        Ok(("will", HASH))
+    );
 }
 
 #[test]
@@ -133,11 +139,11 @@ fn foreign_state_keys_are_refused() {
     assert_eq!(keys::read_expiry(&expiry), Err(KeyError::Overlong { part: "hash" }));
     expiry.truncate(expiry.len() - 2);
     assert_eq!(keys::read_expiry(&expiry), Err(KeyError::Truncated { part: "hash" }));
-    let mut upload = keys::upload(SHARD, "will", &HASH);
-    upload.push(0);
-    assert_eq!(keys::read_upload(&upload), Err(KeyError::Overlong { part: "id" }));
-    upload.truncate(upload.len() - 2);
-    assert_eq!(keys::read_upload(&upload), Err(KeyError::Truncated { part: "id" }));
+    let mut staged = keys::staged_command(SHARD, "will", &HASH);
+    staged.push(0);
+    assert_eq!(keys::read_staged_command(&staged), Err(KeyError::Overlong { part: "id" }));
+    staged.truncate(staged.len() - 2);
+    assert_eq!(keys::read_staged_command(&staged), Err(KeyError::Truncated { part: "id" }));
 }
 
 #[test]
@@ -223,7 +229,7 @@ fn everything_of_a_tenant_is_within_its_rows_and_nothing_of_another() {
             keys::idempotent(SHARD, tenant, &[0xFF; 16]),
             keys::operation(SHARD, tenant, &[0xFF; 16]),
             keys::job_revisions(SHARD, tenant, u64::MAX),
-            keys::upload(SHARD, tenant, &[0xFF; 16]),
+            keys::staged_command(SHARD, tenant, &[0xFF; 16]),
             keys::staged(SHARD, tenant, &[0xFF; 16], u32::MAX),
             keys::kept_read_totals(SHARD, tenant),
             contents.bounds(Kind::MoveSources).0,

@@ -16,9 +16,9 @@ use crate::pull_support::{Link, pull};
 use crate::support::*;
 
 const A: &str = "1.1.1/1.1.1/1.1.1";
-/// A scroll in parts, and the scroll of an unfinished upload.
+/// A scroll in parts, and the scroll of a command that is partly staged.
 const PARTED: &str = "5.1.1/1.1.1/1.1.1";
-const UPLOADED: &str = "6.1.1/1.1.1/1.1.1";
+const STAGED: &str = "6.1.1/1.1.1/1.1.1";
 
 /// A replica with scrolls, some of them large, a membership and remembered commands.
 fn source() -> Replica {
@@ -35,16 +35,16 @@ fn source() -> Replica {
     let calls = vec![TenantCalls { tenant: TENANT.into(), calls, ..TenantCalls::default() }];
     replica.run(5_000, Command::upkeep("", CommandKind::Calls(calls)));
     replica.op(write(PARTED, &"ä".repeat(1_300_000)));
-    for part in &in_parts(&upload())[..2] {
+    for part in &in_parts(&staged())[..2] {
         replica.run(1_500, part.clone());
     }
     replica
 }
 
 /// A command whose parts have not all arrived when the snapshot is taken.
-fn upload() -> Command {
+fn staged() -> Command {
     let request_id = vec![9; 16].into();
-    Command { request_id, ..command(vec![write(UPLOADED, &"u".repeat(1_200_000))]) }
+    Command { request_id, ..command(vec![write(STAGED, &"u".repeat(1_200_000))]) }
 }
 
 /// A replica that is behind, with scrolls that the source does not have.
@@ -82,12 +82,12 @@ fn an_installed_snapshot_replaces_all_rows_of_its_group() {
     assert_eq!(current.meta, meta);
     drop(current);
 
-    // The upload can continue on both replicas.
+    // The staging can continue on both replicas.
     for replica in [&mut source, &mut target] {
-        let rest = in_parts(&upload()).split_off(2);
+        let rest = in_parts(&staged()).split_off(2);
         let answers: Vec<_> = rest.into_iter().map(|part| replica.run(77, part)).collect();
         assert_eq!(answers.last().unwrap().results[0].status(), OpStatus::OpOk, "{answers:?}");
-        assert_eq!(replica.text(UPLOADED).unwrap().len(), 1_200_000);
+        assert_eq!(replica.text(STAGED).unwrap().len(), 1_200_000);
     }
     // Both remember the earlier command, count usage alike, and survive a restart.
     let next = command(vec![append(A, "?")]);

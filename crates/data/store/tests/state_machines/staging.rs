@@ -75,7 +75,7 @@ fn missing_or_wrong_parts_are_reported_and_can_be_sent_again() {
     replica.run(1, wrong);
     assert_eq!(status(&replica.run(1, commit.clone())), OpStatus::OpNotStaged);
     assert_eq!(replica.text(A), None);
-    assert_eq!(replica.rows().pairs, BARE, "the upload with the wrong part is deleted");
+    assert_eq!(replica.rows().pairs, BARE, "the command with the wrong part is deleted");
     for part in in_parts(&command) {
         replica.run(1, part);
     }
@@ -83,7 +83,7 @@ fn missing_or_wrong_parts_are_reported_and_can_be_sent_again() {
 }
 
 #[test]
-fn a_tenant_cannot_commit_an_upload_of_another() {
+fn a_tenant_cannot_commit_a_staged_command_of_another() {
     let mut replica = Replica::new();
     let command = large();
     let mut parts = in_parts(&command);
@@ -151,7 +151,7 @@ fn a_trial_predicts_a_refusal_and_changes_nothing() {
     }
 }
 
-/// The first part of an upload that reserves the maximum.
+/// The first part of a command that reserves the maximum.
 fn reserving(id: u8) -> Command {
     let length = STAGED_BYTES_MAX;
     let parts = ranch_proto::stage::STAGE_PARTS_MAX;
@@ -162,7 +162,7 @@ fn reserving(id: u8) -> Command {
 }
 
 #[test]
-fn staged_bytes_are_limited_and_idle_uploads_are_replaced() {
+fn staged_bytes_are_limited_and_idle_commands_are_replaced() {
     let mut replica = Replica::new();
     let fit = u8::try_from(STAGED_TENANT_MAX / STAGED_BYTES_MAX).unwrap();
     for id in 0..fit {
@@ -176,7 +176,7 @@ fn staged_bytes_are_limited_and_idle_uploads_are_replaced() {
         OpStatus::OpOk,
         "the limit applies to each tenant"
     );
-    // An upload with a new part keeps its reservation; the idle one loses it.
+    // A command with a new part keeps its reservation; the idle one loses it.
     assert_eq!(status(&replica.run(15_000, reserving(0))), OpStatus::OpOk);
     assert_eq!(status(&replica.run(16_000, reserving(fit))), full);
     assert_eq!(status(&replica.run(16_001, reserving(fit))), OpStatus::OpOk);
@@ -185,7 +185,7 @@ fn staged_bytes_are_limited_and_idle_uploads_are_replaced() {
 }
 
 #[test]
-fn a_purge_deletes_uploads_and_parts() {
+fn a_purge_deletes_staged_commands() {
     let mut replica = Replica::new();
     replica.run(1, large().for_tenant("ann"));
     let before = replica.rows().pairs;
@@ -213,7 +213,7 @@ fn a_purge_deletes_uploads_and_parts() {
 }
 
 #[test]
-fn uncommitted_uploads_expire() {
+fn uncommitted_commands_expire() {
     let mut replica = Replica::new();
     let rows = replica.rows().pairs;
     replica.run(1_000, reserving(1));

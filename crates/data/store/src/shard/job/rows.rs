@@ -227,19 +227,19 @@ fn decode(row: &[u8]) -> Result<Vec<Job>, StateError> {
 pub(super) struct JobRows {
     pub(super) group: GroupId,
     pub(super) tenant: String,
-    upload: [u8; 16],
+    staged_id: [u8; 16],
     /// Bytes of the encoded command.
     length: u64,
 }
 
 impl JobRows {
     pub(super) fn new(group: GroupId, tenant: &str, job: &Job) -> Result<Self, StateError> {
-        let upload = job.upload[..].try_into().map_err(|_| MALFORMED)?;
-        Ok(Self { group, tenant: tenant.to_owned(), upload, length: job.length })
+        let staged_id = job.upload[..].try_into().map_err(|_| MALFORMED)?;
+        Ok(Self { group, tenant: tenant.to_owned(), staged_id, length: job.length })
     }
 
     fn key(&self, part: u32) -> Vec<u8> {
-        keys::staged(self.group, &self.tenant, &self.upload, part)
+        keys::staged(self.group, &self.tenant, &self.staged_id, part)
     }
 
     pub(super) fn put_command(&self, encoded: &[u8], batch: &mut ApplyBatch) {
