@@ -157,6 +157,7 @@ pub const fn reply(
 
 impl Reply {
     /// Adds the JSON of `T` as another form of this response.
+    #[must_use]
     pub const fn or_json<T: ToSchema>(self) -> Self {
         Self { json: Some(Derived::of::<T>()), ..self }
     }
@@ -190,29 +191,34 @@ impl Description {
         parameters.filter(|known| known.place == ParameterLocation::Query).map(|known| known.name)
     }
 
+    #[must_use]
     pub const fn with_body(mut self, body: Body) -> Self {
         self.body = Some(body);
         self
     }
 
     /// Adds a required body that is the JSON of `T`.
+    #[must_use]
     pub const fn with_json<T: ToSchema>(mut self) -> Self {
         self.json_body = Some(Derived::of::<T>());
         self
     }
 
     /// For a download, whose response has a hash although its request has no body.
+    #[must_use]
     pub const fn with_hash(mut self) -> Self {
         self.has_hash = Some(true);
         self
     }
 
     /// For a body that a later request checks.
+    #[must_use]
     pub const fn without_hash(mut self) -> Self {
         self.has_hash = Some(false);
         self
     }
 
+    #[must_use]
     pub const fn with_mistake(mut self, parameter: &'static str, error: fn() -> ApiError) -> Self {
         self.mistake = Some((parameter, error));
         self

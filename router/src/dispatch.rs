@@ -19,7 +19,7 @@ use ranch_proto::schema::CallMethod;
 use ranch_proto::shards::AnyShards;
 use ranch_proto::{Directory, hex};
 
-use crate::cluster::monitor::Monitor;
+use crate::control_plane::{ControlPlane, StartControlPlane};
 use crate::forwarding::accounting::admission::{self, RequestCharge};
 use crate::forwarding::accounting::{call_accounting, key_commands};
 use crate::forwarding::auth::access::Access;
@@ -28,10 +28,10 @@ use crate::forwarding::auth::{audit, confirmations, open_tenant, tokens};
 use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError, RequestKey};
 use crate::forwarding::request::context::RequestContext;
 use crate::forwarding::request::params::Query;
-use crate::forwarding::request::{body, body_hash, trace};
+use crate::forwarding::request::{body, body_hash, retries, trace};
 use crate::forwarding::response::{compression, known_length};
 use crate::forwarding::{ApiError, App, Call};
-use crate::front::{admin, explorer, mcp, oauth};
+use crate::front::{explorer, mcp, oauth};
 use crate::http::body::{Incoming, has_transfer_coding};
 use crate::http::connection::{self, Peer};
 use crate::http::connection_limit::Slot;
@@ -48,7 +48,6 @@ use crate::routes::table::ROUTES;
 use crate::routes::{
     Audience, Compression, Dialect, Effect, Endpoint, OauthUser, Preconditions, Route, Upgrade,
 };
-use crate::tenants_file::TenantsFile;
 
 /// Maximum characters of an unknown parameter's name, and maximum names, in an error.
 const NAME_MAX: usize = 40;
@@ -62,7 +61,7 @@ pub struct Router {
     pub background: App,
     notes: Notes,
     routes: Index,
-    pub monitor: Monitor,
+    pub control: Box<dyn ControlPlane>,
     sessions: Arc<mcp::Sessions>,
     oauth: Option<oauth::Server>,
 }
@@ -77,20 +76,25 @@ struct Exchange<'a> {
 }
 
 impl Router {
-    /// Creates a router and starts to follow the tenants file, if there is one.
-    pub fn new(shards: Arc<AnyShards>, options: Options) -> Result<Self, cors::OriginError> {
+    /// Creates a router and starts its control plane.
+    pub fn new(
+        shards: Arc<AnyShards>,
+        options: Options,
+        start_control: StartControlPlane,
+    ) -> Result<Self, cors::OriginError> {
         let app = App::new(Arc::clone(&shards), options)?;
-        let file = app.options.tenants_file.clone().map(|path| TenantsFile::start(shards, path));
+        let control = start_control(shards, &app.options);
         let oauth = oauth::Server::from_config(&app.options.oauth);
-        let routes = Index::new(ROUTES.iter().filter(|route| match route.audience {
+        let all_routes = ROUTES.iter().chain(control.routes());
+        let routes = Index::new(all_routes.filter(|route| match route.audience {
             Audience::Oauth(OauthUser::NewClients) => {
                 oauth.as_ref().is_some_and(oauth::Server::has_registration)
             }
             Audience::Oauth(_) => oauth.is_some(),
             _ => true,
         }));
-        let (notes, monitor) = (Notes::default(), Monitor::new(file));
-        Ok(Self { background: app, notes, routes, monitor, sessions: Arc::default(), oauth })
+        let (notes, sessions) = (Notes::default(), Arc::default());
+        Ok(Self { background: app, notes, routes, control, sessions, oauth })
     }
 }
 
@@ -194,7 +198,8 @@ async fn serve_without_key(
     route: &Route,
     admission: &mut RequestCharge<'_>,
 ) -> Outcome {
-    let &Exchange { router: Router { monitor, oauth, .. }, app, peer, parts } = exchange;
+    let &Exchange { router, app, peer, parts } = exchange;
+    let (control, oauth) = (&*router.control, &router.oauth);
     let Peer { connection, address, .. } = peer;
     let (method, headers) = (&parts.method, &parts.headers);
     if let Audience::Oauth(_) = route.audience {
@@ -217,7 +222,7 @@ async fn serve_without_key(
             let has_key = route.audience == Audience::OptionalKey && auth::has_key(headers);
             let identity = has_key.then(|| identify_caller(app, route, parts, &body));
             let identity = OptionFuture::from(identity).await;
-            run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity }).await
+            run(handler::Plain { app, control, headers, query: parts.uri.query(), identity }).await
         }
         _ => Err(ApiError::NotFound),
     }
@@ -306,7 +311,7 @@ async fn serve_locally(
     identity: &Identity,
     query: Result<Query<'_>, ApiError>,
 ) -> Outcome {
-    let &Exchange { router: Router { monitor, .. }, app, peer, parts } = exchange;
+    let &Exchange { router, app, peer, parts } = exchange;
     // Only `Forward` enforces scopes, and these handlers do not use it for their caller.
     if matches!(identity, Identity::Tenant(caller) if caller.shard.scoped_key().is_some()) {
         return Err(ForwardError::OutOfScope.into());
@@ -318,8 +323,8 @@ async fn serve_locally(
         return Err(ApiError::AdminKeyNeeded);
     }
     let Handler::Plain(run) = endpoint.handler else { return Err(ApiError::NotFound) };
-    let headers = &parts.headers;
-    run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity: None }).await
+    let (control, headers) = (&*router.control, &parts.headers);
+    run(handler::Plain { app, control, headers, query: parts.uri.query(), identity: None }).await
 }
 
 /// Identifies the owner of the key. An outdated directory refuses no key that a newer one may
@@ -385,7 +390,8 @@ async fn serve(
 ) -> Outcome {
     let &Exchange { router, app, peer, parts } = exchange;
     app.context.trace.end_admission();
-    let (Router { notes, monitor, sessions, .. }, route) = (router, target.route);
+    let (Router { notes, sessions, .. }, route) = (router, target.route);
+    let control = &*router.control;
     let endpoint = route.endpoint(&parts.method)?;
     let writes = endpoint.effect == Effect::Writes;
     if writes && caller.is_some_and(|caller| !caller.may_write) {
@@ -433,10 +439,10 @@ async fn serve(
         }
         (Handler::Admin(metadata, limit, run), None) => {
             let admin = (metadata, limit, run);
-            Box::pin(serve_admin(admin, call, &parts.uri, arguments, body, monitor)).await
+            Box::pin(serve_admin(admin, call, &parts.uri, arguments, body, control)).await
         }
         (Handler::Plain(run), None) => {
-            run(handler::Plain { app, monitor, headers, query: parts.uri.query(), identity: None })
+            run(handler::Plain { app, control, headers, query: parts.uri.query(), identity: None })
                 .await
         }
         _ => Err(ApiError::NotFound),
@@ -464,7 +470,7 @@ async fn serve_admin(
     uri: &Uri,
     arguments: Arguments<'_>,
     body: Incoming,
-    monitor: &Monitor,
+    control: &dyn ControlPlane,
 ) -> Outcome {
     if matches!(metadata, Metadata::Current) {
         call.app.catch_up().await?;
@@ -473,9 +479,9 @@ async fn serve_admin(
         handler::Body::UpTo(limit) => body::read(call, None, body, limit).await?.into_bytes(),
         handler::Body::Ignored => Bytes::new(),
     };
-    let retry_key = admin::change::retry_key(call, uri, &body)?;
+    let retry_key = retries::retry_key(call, uri, &body)?;
     let call = &Call { retry_key: retry_key.as_ref(), ..*call };
-    run(handler::Admin { call, arguments, body, monitor }).await
+    run(handler::Admin { call, arguments, body, control }).await
 }
 
 /// Rejects unknown parameters: if one is a typo, a request could change or return something other

@@ -10,14 +10,13 @@ pub(crate) mod auth;
 pub(crate) mod cutting;
 mod error;
 pub(crate) mod forward;
+pub(crate) mod key_record;
 pub(crate) mod request;
 pub(crate) mod response;
-pub(crate) mod tenant_records;
 
 // What nearly every handler needs: its request, the sender, the router, and their errors.
-pub(crate) use app::App;
-pub(crate) use auth::Caller;
-pub use error::ApiError;
-pub(crate) use error::Problem;
-pub(crate) use forward::ForwardError;
-pub(crate) use request::call::Call;
+pub use app::App;
+pub use auth::Caller;
+pub use error::{ApiError, PartError, Problem, Row};
+pub use forward::ForwardError;
+pub use request::call::Call;

@@ -1,6 +1,5 @@
 //! The front ends, which parse requests and render responses. None of them imports another.
 
-pub(crate) mod admin;
 pub(crate) mod explorer;
 pub(crate) mod logins;
 pub(crate) mod mcp;

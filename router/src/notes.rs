@@ -9,6 +9,7 @@ pub(crate) mod authors;
 pub mod change_feeds;
 pub(crate) mod checksum_cache;
 mod erasure;
+pub(crate) mod error;
 pub(crate) mod exclusions;
 pub(crate) mod expiry;
 mod feed_reader;

@@ -1,13 +1,13 @@
-//! The routes of the HTTP API. [`table`] defines each route once, and this file explains its
-//! columns.
+//! The routes of the HTTP API. Each is defined once, in [`table`] or in the control plane's table.
+//! This file explains the columns. The control plane tests both tables together.
 //!
-//! Dispatch, limits, metric labels, the `Allow` header and `openapi.json` derive from the table. No
-//! column has a default, so a route that omits one does not compile.
+//! Dispatch, limits, metric labels, the `Allow` header and `openapi.json` derive from the tables.
+//! No column has a default, so a route that omits one does not compile.
 
-pub(crate) mod handler;
-pub(crate) mod index;
+pub mod handler;
+pub mod index;
 mod syntax;
-pub(crate) mod table;
+pub mod table;
 
 use http::Method;
 use ranch_proto::schema::CallMethod;
@@ -214,6 +214,3 @@ impl Memory {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, OptionFuture};
@@ -15,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::cluster::monitor::Monitor;
+use crate::control_plane::{ControlPlane, StartControlPlane};
 use crate::dispatch::Router;
 use crate::forwarding::App;
 use crate::forwarding::accounting::call_accounting;
@@ -25,7 +24,6 @@ use crate::http::connection::{Protocol, slow_head_response};
 use crate::http::connection_limit::ConnectionLimit;
 use crate::http::cors::OriginError;
 use crate::http::pauses::Pauses;
-use crate::notifications;
 use crate::options::Options;
 
 /// Wait after a failure to accept, which is usually due to a lack of file descriptors.
@@ -41,11 +39,8 @@ const RESTART_NOTICE_TIME: Duration = Duration::from_secs(5);
 /// The time for which a router serves after it has announced its stop to load balancers.
 const STOP_NOTICE_TIME: Duration = Duration::from_secs(10);
 
-/// A router is behind a load balancer if one has asked within this time.
-const BALANCER_INTERVAL_MAX: Duration = Duration::from_mins(1);
-
-/// At shutdown, the maximum wait for a notification to be sent and recorded.
-const NOTIFICATION_TIME: Duration = Duration::from_secs(2);
+/// At shutdown, the maximum wait for the control plane, which may be sending a notification.
+const CONTROL_PLANE_TIME: Duration = Duration::from_secs(2);
 
 /// After a pause, the time that the runtime gets to see the connections that the kernel has queued.
 const BACKLOG_TIME: Duration = Duration::from_millis(50);
@@ -70,13 +65,11 @@ pub enum Stop {
 
 impl Stop {
     /// Gives notice. Returns the maximum time for which the router still accepts connections.
-    fn give_notice(self, monitor: &Monitor) -> Option<Duration> {
-        let asked = *monitor.balancer_asked.lock();
+    fn give_notice(self, control: &dyn ControlPlane) -> Option<Duration> {
         match self {
             Self::Restart => Some(RESTART_NOTICE_TIME),
-            Self::Announce if asked.is_some_and(|at| at.elapsed() < BALANCER_INTERVAL_MAX) => {
+            Self::Announce if control.announce_stop() => {
                 tracing::info!("the router stops in {STOP_NOTICE_TIME:?}, and tells its balancer");
-                monitor.is_stopping.store(true, Relaxed);
                 Some(STOP_NOTICE_TIME)
             }
             Self::Announce | Self::Now => None,
@@ -114,28 +107,31 @@ pub async fn serve(
     listener: impl Into<Listener>,
     shards: Arc<impl Shards>,
     options: Options,
+    control: StartControlPlane,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), RouterError> {
-    let shutdown = shutdown.map(|()| Stop::Now);
-    serve_any(listener.into(), AnyShards::new(shards), options, std::pin::pin!(shutdown)).await
+    let shutdown = std::pin::pin!(shutdown.map(|()| Stop::Now));
+    serve_any(listener.into(), AnyShards::new(shards), options, control, shutdown).await
 }
 
-/// Like [`serve`], without type parameters: all of it is compiled in this crate, and none in the
-/// caller's. `shutdown` says how the router stops.
+/// Like [`serve`], but without type parameters, so that the caller's crate compiles none of it.
+/// `shutdown` says how the router stops.
 #[inline(never)]
 pub fn serve_any<'a>(
     listener: Listener,
     shards: AnyShards,
     options: Options,
+    control: StartControlPlane,
     shutdown: Pin<&'a mut (dyn Future<Output = Stop> + Send + 'a)>,
 ) -> Pin<Box<dyn Future<Output = Result<(), RouterError>> + Send + 'a>> {
-    Box::pin(accept_until(listener, shards, options, shutdown))
+    Box::pin(accept_until(listener, shards, options, control, shutdown))
 }
 
 async fn accept_until(
     listener: Listener,
     shards: AnyShards,
     options: Options,
+    control: StartControlPlane,
     mut shutdown: Pin<&mut (dyn Future<Output = Stop> + Send + '_)>,
 ) -> Result<(), RouterError> {
     if options.open_tenant.is_some()
@@ -144,7 +140,7 @@ async fn accept_until(
     {
         return Err(RouterError::OpenTenant { addr });
     }
-    let router = Arc::new(Router::new(Arc::new(shards), options)?);
+    let router = Arc::new(Router::new(Arc::new(shards), options, control)?);
     let app = router.background.clone();
     let pauses = Pauses::watch().map_err(RouterError::Thread)?;
     let port = listener.local_addr().map_or(0, |addr| addr.port());
@@ -156,8 +152,8 @@ async fn accept_until(
     let confirming = tokio::spawn(confirmations::run(app.clone()));
     let resources = [app.budget.essentials(), vec![limit.identified.clone()]].concat();
     let relieving = tokio::spawn(app.budget.stalls.clone().run(resources));
-    let sending = Arc::new(tokio::sync::Mutex::new(()));
-    let notifying = tokio::spawn(notify(Arc::clone(&router), Arc::clone(&sending)));
+    let busy = Arc::new(tokio::sync::Mutex::new(()));
+    let controlling = tokio::spawn(run_control_plane(Arc::clone(&router), Arc::clone(&busy)));
     let (stopping, stop) = watch::channel(());
     let mut arrived = None;
     // Connections count as older than a pause until all that the kernel had queued are accepted.
@@ -177,7 +173,7 @@ async fn accept_until(
                 // A client that gets `Connection: close` with a response does not reuse the
                 // connection. Closing one without this notice could lose a request on its way.
                 protocol.end();
-                let Some(time) = kind.give_notice(&router.monitor) else { break };
+                let Some(time) = kind.give_notice(&*router.control) else { break };
                 notice = Some((kind, Instant::now() + time));
                 notified = std::mem::take(&mut drain);
             }
@@ -226,14 +222,14 @@ async fn accept_until(
     counting.abort();
     confirming.abort();
     relieving.abort();
-    let _idle = tokio::time::timeout(NOTIFICATION_TIME, sending.lock()).await;
-    notifying.abort();
+    let _idle = tokio::time::timeout(CONTROL_PLANE_TIME, busy.lock()).await;
+    controlling.abort();
     call_accounting::send_pending(&app).await;
     Ok(())
 }
 
-async fn notify(router: Arc<Router>, sending: Arc<tokio::sync::Mutex<()>>) {
-    notifications::run(&router.background, &router.monitor, &sending).await;
+async fn run_control_plane(router: Arc<Router>, busy: Arc<tokio::sync::Mutex<()>>) {
+    router.control.run(&router.background, &busy).await;
 }
 
 /// Tells connections to close after their running requests, and waits until they have.

@@ -216,7 +216,8 @@ pub async fn serve(
         drop(port);
         stop
     };
-    Ok(ranch_router::serve_any(listener, shards, options, std::pin::pin!(stopped)).await?)
+    let stopped = std::pin::pin!(stopped);
+    Ok(ranch_router::serve_any(listener, shards, options, ranch_control::start, stopped).await?)
 }
 
 /// Checks the tenants file before anything is started. A missing file will be created.

@@ -15,7 +15,7 @@ const LAYERS: [(&str, &[&str]); 7] = [
     ("replicated core", &["raft"]),
     ("text", &["crates/text"]),
     ("tenant data", &["crates/data", "node"]),
-    ("gateway", &["router"]),
+    ("gateway", &["router", "crates/gateway"]),
     ("applications", &["crates/apps"]),
     ("tools", &["chaos", "bench", "tests"]),
 ];
@@ -24,7 +24,7 @@ const ROOT_LAYER: &str = "applications";
 
 /// What the layers would allow: crates, and what they must not depend on even indirectly.
 const APART: [(&[&str], &[&str], &str); 7] = [
-    (&["router"], &["disk", "raft", "node"], "a router has no database"),
+    (&["router", "control"], &["disk", "raft", "node"], "a router has no database"),
     (
         &["cli", "backup", "sync", "chaos"],
         &["disk", "raft", "node", "router"],

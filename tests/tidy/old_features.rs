@@ -4,7 +4,8 @@ use crate::assert_none;
 use crate::sources::{Source, files, root};
 
 /// The crates that this rule covers: those that a server consists of.
-const CRATES: [&str; 5] = ["crates/base/", "crates/data/", "node/", "proto/", "router/"];
+const CRATES: [&str; 6] =
+    ["crates/base/", "crates/data/", "crates/gateway/", "node/", "proto/", "router/"];
 /// The files that define features and formats, besides the `compat` modules.
 const DEFINITIONS: [&str; 2] = ["proto/src/versions.rs", "crates/data/store/src/format.rs"];
 

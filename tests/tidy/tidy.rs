@@ -86,15 +86,26 @@ const ROUTER_LAYERS: &[&str] = &[
     "forwarding",
     "describe",
     "notes",
-    "tenants_file",
-    "cluster",
-    "notifications",
     "front",
     "routes",
-    "openapi",
+    "control_plane",
+    "routes::handler",
     "routes::table",
     "dispatch",
     "server",
+    "toolkit",
+    "lib",
+];
+/// Modules of `crates/gateway/control/src`, likewise.
+const CONTROL_LAYERS: &[&str] = &[
+    "error",
+    "tenant_records",
+    "tenants_file",
+    "cluster",
+    "notifications",
+    "admin",
+    "openapi",
+    "routes",
     "lib",
 ];
 /// Phrases about earlier builds, which belong in `CHANGELOG.md`.
@@ -226,6 +237,7 @@ fn servers_use_nothing_that_the_simulation_cannot_replace() {
         "crates/data/groups/src",
         "crates/data/meta/src",
         "crates/data/store/src",
+        "crates/gateway/control/src",
         "raft/src",
         "node/src",
         "router/src",
@@ -322,9 +334,11 @@ fn the_node_has_few_modules_at_its_top_level() {
 #[test]
 fn modules_import_only_lower_layers() {
     let mut faults = Vec::new();
-    for (folder, layers) in
-        [("crates/data/store/src/", STORE_LAYERS), ("router/src/", ROUTER_LAYERS)]
-    {
+    for (folder, layers) in [
+        ("crates/data/store/src/", STORE_LAYERS),
+        ("router/src/", ROUTER_LAYERS),
+        ("crates/gateway/control/src/", CONTROL_LAYERS),
+    ] {
         let layer = |module: &str| {
             let is_in = |layer: &&str| format!("{module}::").starts_with(&format!("{layer}::"));
             layers.iter().rposition(is_in)
@@ -351,7 +365,7 @@ fn front_ends_are_independent_and_act_only_for_their_caller() {
     // A location without the caller's key would have no scope.
     let ways = ["TenantLocation::", "TenantLocation {", "on_behalf_of"];
     for Source { path, text } in files(&["rs"]) {
-        if path.starts_with("router/src/front/") && !path.starts_with("router/src/front/admin") {
+        if path.starts_with("router/src/front/") {
             let found = ways.iter().filter(|way| text.contains(**way));
             faults.extend(found.map(|way| format!("{path} uses {way}")));
         }

@@ -7,8 +7,9 @@ use futures_util::FutureExt as _;
 use ranch_proto::schema::{ListChanges, ScopeRule};
 use ranch_proto::scope::Scope;
 use ranch_proto::{Coordinate, Pattern};
-use ranch_router::ApiError;
-use ranch_router::change_feeds::{Filter, Position, SharedChange, Subscription, Window};
+use ranch_router::change_feeds::{
+    ChangesGone, Filter, Position, SharedChange, Subscription, Window,
+};
 
 use crate::tenant::{PHEXT, State, Tenant};
 
@@ -102,7 +103,7 @@ impl Client {
         let read = || position.accept(tenant.page_within(&self.rules, &list));
         match taken.map_or_else(read, Ok) {
             Ok(changes) => self.in_transit.extend(changes.into_iter().map(Event::Change)),
-            Err(ApiError::ChangesGone { .. }) => {
+            Err(error) if error.part::<ChangesGone>().is_some() => {
                 assert!(self.may_be_gone(tenant, &watch), "an unnecessary 410 after {}", self.id);
                 self.gone += 1;
                 return self.reset();

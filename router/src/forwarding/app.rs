@@ -4,7 +4,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
 use ranch_placement::{Separation, Survey};
 use ranch_platform::round_trip::stretch;
 use ranch_proto::directory::SharedDirectory;
@@ -50,8 +49,6 @@ pub struct Shared {
     pub key_commands: KeyCommands,
     /// Metrics of this router.
     pub metrics: Arc<Metrics>,
-    /// The id of a running comparison that was polled without it, and the last reply's time.
-    pub unnamed_comparison: Mutex<Option<(u64, Instant)>>,
     pub(super) confirmations: Confirmations,
     stopping: watch::Sender<bool>,
 }
@@ -86,7 +83,6 @@ impl App {
             issuer: Issuer::from_config(&options.oauth),
             pending_calls: PendingCalls::default(),
             key_commands: KeyCommands::default(),
-            unnamed_comparison: Mutex::default(),
             confirmations: Confirmations::default(),
             stopping: watch::Sender::new(false),
             shards,
@@ -96,7 +92,7 @@ impl App {
     }
 
     /// The same router for another request.
-    pub fn with_context(&self, context: Arc<RequestContext>) -> Self {
+    pub(crate) fn with_context(&self, context: Arc<RequestContext>) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
             forward: self.forward.with_context(Arc::clone(&context)),

@@ -31,8 +31,7 @@ pub use directory::DIRECTORY_TIMEOUT;
 pub use error::ForwardError;
 pub use nearby::ReadSeries;
 pub use scope::{AGENT, Permissions, RequestKey};
-pub use uploads::UploadId;
-pub(crate) use uploads::text_of_upload;
+pub use uploads::{UploadId, text_of_upload};
 
 use std::ops::Deref;
 use std::pin::pin;

@@ -6,5 +6,6 @@ pub(super) mod call;
 pub(crate) mod context;
 pub(crate) mod hash;
 pub(crate) mod params;
+pub(crate) mod retries;
 pub(crate) mod spool;
 pub(crate) mod trace;

@@ -1,6 +1,7 @@
 //! SQ's endpoints for single scrolls, with the exact texts of SQ 0.6.
 
 pub(crate) mod coordinate_for_text;
+mod error;
 pub(crate) mod whole;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::negotiate;
 use crate::http::response::{self, Response};
+use crate::notes::error::{HistoryError, OperationError};
 use crate::notes::expiry::{self, KEEP_TTL, TTL_S};
 use crate::notes::scrolls::{self, Change, ScrollAddress};
 use crate::notes::{history, past};
@@ -106,7 +108,12 @@ async fn select_earlier(
     address: ScrollAddress,
 ) -> Result<Response, ApiError> {
     match history::find(call, caller, &address, false).await {
-        Err(ApiError::NoVersion { .. }) if caller.profile == Profile::Sq => Ok(response::text("")),
+        Err(error)
+            if caller.profile == Profile::Sq
+                && matches!(error.part(), Some(HistoryError::NoVersion { .. })) =>
+        {
+            Ok(response::text(""))
+        }
         found => Ok(response::text(found?.text)),
     }
 }
@@ -152,7 +159,7 @@ pub const DELETE: Description = Description::new(
     &[P, C, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH],
     &[text("`Removed N bytes`.")],
 )
-.with_mistake("recursive", || ApiError::NoPattern);
+.with_mistake("recursive", || OperationError::NoPattern.into());
 
 pub const WHERE: Description = Description::new(
     "Calculate a coordinate from a text",

@@ -34,6 +34,8 @@ pub use position::Position;
 pub use ranch_api::Cursor;
 pub use window::{Recent, Subscription, Window};
 
+pub use super::error::ChangesGone;
+
 /// Maximum readers that wait at a shard for the next change.
 const WAITING_MAX: usize = 2_048;
 

@@ -4,6 +4,7 @@ use ranch_proto::schema::{ListVersions, RangeOp, ScanScrolls};
 use ranch_proto::{Coordinate, Pattern};
 
 use crate::forwarding::{ApiError, Call, Caller};
+use crate::notes::error::OperationError;
 use crate::notes::history;
 use crate::notes::pages::Pages;
 
@@ -42,9 +43,9 @@ impl OtherReading {
                     }
                     let given = self.pattern.to_string();
                     return Err(if self.is_ruled_out {
-                        ApiError::OnlyFolderHasHistory { given }
+                        OperationError::OnlyFolderHasHistory { given }.into()
                     } else {
-                        ApiError::NotOneScroll { given }
+                        OperationError::NotOneScroll { given }.into()
                     });
                 }
             }

@@ -26,6 +26,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::forwarding::auth::{Caller, scope};
 use crate::forwarding::forward::TenantLocation;
 use crate::forwarding::{ApiError, Call};
+use crate::notes::error::SearchError;
 use crate::notes::files::Download;
 use crate::notes::scrolls::ScrollAddress;
 use crate::notes::source::Source;
@@ -47,7 +48,7 @@ pub fn parse(field: &'static str, rules: &[ScopeRule]) -> Result<Vec<schema::Sco
             None => scope::parse_rule(rule, KeyRole::Rw),
         };
         let invalid =
-            |fault| ApiError::BadSearch { field, reason: format!("{field}[{index}]{fault}") };
+            |fault| SearchError::BadSearch { field, reason: format!("{field}[{index}]{fault}") };
         let mut rule = result.map_err(invalid)?;
         // A rule is removed by its value, so it must have only one spelling.
         if rule.pattern.is_empty() {
@@ -65,7 +66,7 @@ pub fn check_count(rules: usize) -> Result<(), ApiError> {
         return Ok(());
     }
     let reason = format!("a tenant can have {RULES_MAX} rules that exclude scrolls, not {rules}");
-    Err(ApiError::BadSearch { field: "embeddings_exclude", reason })
+    Err(SearchError::BadSearch { field: "embeddings_exclude", reason }.into())
 }
 
 /// Whether an undo may move scrolls back with others' later edits. With exclusions it may not,

@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::http::response::Response;
+use crate::notes::error::FileError;
 use crate::notes::followed::FollowedVersion;
 use crate::notes::history::{self, Part};
 use crate::notes::scrolls::ScrollAddress;
@@ -44,7 +45,7 @@ pub fn parse_type(field: &'static str, given: &str) -> Result<String, ApiError> 
 /// If the coordinate is numeric. These scrolls make up the text of their phext.
 pub fn type_at(coordinate: &Coordinate, given: Option<String>) -> Result<String, ApiError> {
     if coordinate.is_numeric() {
-        return Err(ApiError::FileAtCoordinate);
+        return Err(FileError::FileAtCoordinate.into());
     }
     let of_path = || media_type::of_path(&coordinate.name()).unwrap_or(media_type::UNKNOWN);
     Ok(given.unwrap_or_else(|| of_path().to_owned()))

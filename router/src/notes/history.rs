@@ -17,6 +17,7 @@ use ranch_proto::schema::{
 use crate::forwarding::request::params::Query;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
+use crate::notes::error::HistoryError;
 use crate::notes::scrolls::ScrollAddress;
 use crate::notes::source::Source;
 use crate::notes::version_info;
@@ -183,7 +184,7 @@ pub async fn complete(
         Scroll { coordinate, revision, length, parts, text: Some(text), ..Scroll::default() };
     let Some(text) = Source::new(call, caller)?.text(&address.phext, &scroll).await? else {
         let (coordinate, at) = (address.coordinate.to_string(), printed(At::Revision(revision)));
-        return Err(ApiError::VersionDropped { coordinate, at });
+        return Err(HistoryError::VersionDropped { coordinate, at }.into());
     };
     Ok(CompleteVersion { version, text: share.attach(text) })
 }
@@ -202,7 +203,7 @@ pub async fn part(
 ) -> Result<Part, ApiError> {
     let found = part_at(call, caller, address, at, part).await;
     let At::Revision(revision) = at else { return found };
-    if !matches!(found, Err(ApiError::NoVersion { .. } | ApiError::VersionDropped { .. })) {
+    if !found.as_ref().is_err_and(HistoryError::is_missing_version) {
         return found;
     }
     let page = list(call, caller, address, revision.saturating_add(1), 1).await?;
@@ -234,9 +235,9 @@ async fn part_at(
         || {
             let (coordinate, moment) = (address.coordinate.to_string(), printed(at));
             if dropped || part > 0 {
-                ApiError::VersionDropped { coordinate, at: moment }
+                HistoryError::VersionDropped { coordinate, at: moment }.into()
             } else {
-                ApiError::NoVersion { coordinate, at: moment }
+                HistoryError::NoVersion { coordinate, at: moment }.into()
             }
         },
     )

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use self::plan::{Entry, NOTE_BYTES_MAX, Plan};
 use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
 use crate::forwarding::{ApiError, Call, Caller};
+use crate::notes::error::OperationError;
 use crate::notes::pages::decode;
 use crate::notes::source::Source;
 
@@ -350,5 +351,5 @@ pub fn too_large() -> ApiError {
 }
 
 fn refused(reason: &str) -> ApiError {
-    ApiError::LinksNotUpdated { reason: reason.to_owned() }
+    OperationError::LinksNotUpdated { reason: reason.to_owned() }.into()
 }

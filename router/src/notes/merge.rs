@@ -21,6 +21,7 @@ use crate::forwarding::request::hash::hash;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::body::Incoming;
 use crate::http::response::Response;
+use crate::notes::error::{HistoryError, MergeConflict};
 
 pub const MERGE_BASE: Parameter =
     query("merge_base", NUMBER, "The revision that was edited. Later changes are merged in.");
@@ -99,7 +100,7 @@ pub async fn write(
             Err(error) => refusal = error,
         }
     }
-    let may_be_retry = matches!(refusal, ApiError::KeyReused | ApiError::MergeConflict { .. });
+    let may_be_retry = refusal == ApiError::KeyReused || refusal.part::<MergeConflict>().is_some();
     if idempotency.is_none() || !may_be_retry {
         return Err(refusal);
     }
@@ -119,7 +120,7 @@ async fn merged(
     op: &Op,
     found: u64,
 ) -> Result<Op, ApiError> {
-    let conflict = |reason| ApiError::MergeConflict { found, reason };
+    let conflict = |reason| ApiError::from(MergeConflict { found, reason });
     if found == 0 || op.text.is_empty() {
         return Err(conflict(NO_TEXT));
     }
@@ -173,7 +174,7 @@ async fn text_at(
         })
     };
     match read.await {
-        Err(ApiError::NoVersion { .. } | ApiError::VersionDropped { .. }) => Ok(Err(NO_BASE)),
+        Err(error) if HistoryError::is_missing_version(&error) => Ok(Err(NO_BASE)),
         outcome => outcome,
     }
 }

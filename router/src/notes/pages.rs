@@ -62,6 +62,7 @@ impl Pages {
     }
 
     /// Leaves out the scrolls whose time is not later than this.
+    #[must_use]
     pub fn after_time(self, after_ms: Option<u64>) -> Self {
         Self { after_ms, ..self }
     }

@@ -15,6 +15,7 @@ use crate::describe::{Parameter, query};
 use crate::forwarding::request::params::Query;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
+use crate::notes::error::HistoryError;
 use crate::notes::scrolls;
 use crate::notes::source::Source;
 use crate::notes::{history, pages, watcher};
@@ -91,7 +92,11 @@ pub async fn check_reached(
     let request =
         ListChanges { after: u64::MAX, limit: 1, marks_unfinished: true, ..ListChanges::default() };
     let last = watcher::read_changes(call.app, caller, request).await?.revision;
-    if revision > last { Err(ApiError::FutureRevision { field, revision, last }) } else { Ok(()) }
+    if revision > last {
+        Err(HistoryError::FutureRevision { field, revision, last }.into())
+    } else {
+        Ok(())
+    }
 }
 
 /// The phext in `p`; empty for `*`, which stands for all phexts.

@@ -15,6 +15,7 @@ use ranch_proto::schema::{Difference, Erasure, RangeOp, RangeProgress};
 
 use crate::forwarding::{ApiError, ForwardError};
 use crate::http::date;
+use crate::notes::error::OperationError;
 use crate::notes::past::{self, printed};
 use crate::notes::{authors, links};
 
@@ -33,7 +34,9 @@ pub fn operation(mut progress: RangeProgress) -> Result<Operation, ForwardError>
     let (state, error) = match (error(&op, &progress)?, progress.is_running()) {
         (None, true) => (OperationState::Running, None),
         (None, false) => (OperationState::Done, None),
-        (Some(ApiError::Cancelled), _) => (OperationState::Cancelled, None),
+        (Some(error), _) if matches!(error.part(), Some(OperationError::Cancelled)) => {
+            (OperationState::Cancelled, None)
+        }
         (Some(error), _) => (OperationState::Failed, Some(error.to_string())),
     };
     if state == OperationState::Failed {
@@ -79,31 +82,33 @@ pub fn error(op: &RangeOp, progress: &RangeProgress) -> Result<Option<ApiError>,
         State::Checking | State::Copying | State::Deleting | State::Changing | State::Done => {
             return Ok(None);
         }
-        State::Cancelled => ApiError::Cancelled,
-        State::NoSource => ApiError::NoSource { from },
+        State::Cancelled => OperationError::Cancelled.into(),
+        State::NoSource => OperationError::NoSource { from }.into(),
         State::Ambiguous => {
             let [paths, coordinates] = unambiguous(&from);
-            ApiError::Ambiguous { from, paths, coordinates }
+            OperationError::Ambiguous { from, paths, coordinates }.into()
         }
         State::TargetExists if op.listed.is_some() => {
-            ApiError::TargetExists { to, remedy: "Choose a free address" }
+            OperationError::TargetExists { to, remedy: "Choose a free address" }.into()
         }
         State::TargetExists => {
-            ApiError::TargetExists { to, remedy: "With overwrite, it is replaced" }
+            OperationError::TargetExists { to, remedy: "With overwrite, it is replaced" }.into()
         }
-        State::IntoItself => ApiError::IntoItself { from, to },
-        State::InvalidTarget => ApiError::InvalidTarget { from, to },
+        State::IntoItself => OperationError::IntoItself { from, to }.into(),
+        State::InvalidTarget => OperationError::InvalidTarget { from, to }.into(),
         State::HistoryDropped if scroll.is_some_and(|it| it.after.is_none()) => {
-            ApiError::PastUnknown { coordinate: to }
+            OperationError::PastUnknown { coordinate: to }.into()
         }
-        State::HistoryDropped if scroll.is_some() => ApiError::TextLost { coordinate: to },
+        State::HistoryDropped if scroll.is_some() => {
+            OperationError::TextLost { coordinate: to }.into()
+        }
         State::HistoryDropped => ForwardError::HistoryDropped.into(),
         State::QuotaExceeded => ApiError::QuotaExceeded,
         State::UndoFull => ApiError::UndoFull,
         State::TooMany if op.links.is_some() => links::too_large(),
         State::NoSpace | State::TooMany => ForwardError::DiskShareUsed { node: 0 }.into(),
-        State::NoteOutOfScope => ApiError::NoteOutOfScope { note: to },
-        State::ChangedLater => ApiError::ChangedLater { coordinate: to },
+        State::NoteOutOfScope => OperationError::NoteOutOfScope { note: to }.into(),
+        State::ChangedLater => OperationError::ChangedLater { coordinate: to }.into(),
         State::OutOfScope => ForwardError::OutOfScope.into(),
         State::Unspecified | State::Outdated => ApiError::InvalidReply,
     }))

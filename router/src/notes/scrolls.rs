@@ -21,6 +21,7 @@ use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::error::FileError;
 use crate::notes::expiry::{self, Lifetime};
 use crate::notes::preconditions::{self, Alternatives, NO_REVISION};
 use crate::notes::source::Source;
@@ -403,8 +404,8 @@ pub fn check(result: &OpResult) -> Result<(), ApiError> {
         OpStatus::OpUndoFull => Err(ApiError::UndoFull),
         OpStatus::OpTooLarge => Err(ApiError::ScrollFull),
         OpStatus::OpIsFile => Err(ApiError::IsFile),
-        OpStatus::OpNotStaged => Err(ApiError::UploadEnded),
-        OpStatus::OpStagingFull => Err(ApiError::TooManyUploads),
+        OpStatus::OpNotStaged => Err(FileError::UploadEnded.into()),
+        OpStatus::OpStagingFull => Err(FileError::TooManyUploads.into()),
         OpStatus::OpKeyReused => Err(ApiError::KeyReused),
         OpStatus::OpTenantGone => Err(ApiError::Unauthorized),
         status => {

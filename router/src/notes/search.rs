@@ -15,6 +15,7 @@ use ranch_search::{
 
 use crate::forwarding::accounting::call_accounting;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
+use crate::notes::error::SearchError;
 use crate::notes::source::Source;
 
 /// Maximum time of a search.
@@ -58,7 +59,7 @@ pub async fn find(
     match &found.meaning {
         // Matches of words would pass for relevant, and an empty page would say that none is.
         Some(status) if has_minimum && !status.used => {
-            Err(ApiError::NoSimilarity { reason: status.error.clone() })
+            Err(SearchError::NoSimilarity { reason: status.error.clone() }.into())
         }
         _ => Ok((found, applied)),
     }
@@ -166,5 +167,5 @@ pub fn kind_of(hit: &SearchHit) -> &'static str {
 }
 
 fn invalid(field: &'static str, reason: &impl ToString) -> ApiError {
-    ApiError::BadSearch { field, reason: reason.to_string() }
+    SearchError::BadSearch { field, reason: reason.to_string() }.into()
 }

@@ -74,12 +74,14 @@ impl Source {
 
     /// Returns a copy of this reader that reads at an earlier revision. It always asks the leader,
     /// because other replicas may not have reached that revision.
+    #[must_use]
     pub fn pinned(self, revision: u64) -> Self {
         Self { at: Some(revision), stale: false, series: None, ..self }
     }
 
     /// Returns a reader that reads at a revision while the history has the requested versions, and
     /// otherwise reads the present. So no write can make it fail.
+    #[must_use]
     pub fn snapshot(self, revision: u64) -> Self {
         Self { snapshot: Some((revision, Arc::default())), ..self }
     }
@@ -91,12 +93,14 @@ impl Source {
 
     /// Returns a reader that also reads the bytes of files. Other readers omit files from scans for
     /// texts or hashes, and fail if a request names one.
+    #[must_use]
     pub fn with_files(self) -> Self {
         Self { files: true, ..self }
     }
 
     /// Returns a reader for one long response. Only its first page or batch is linearizable, and
     /// each later one is at least as recent. So a nearby replica can serve them.
+    #[must_use]
     pub fn in_series(self) -> Self {
         Self { series: Some(self.series.unwrap_or_default()), ..self }
     }

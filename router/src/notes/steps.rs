@@ -29,6 +29,7 @@ use crate::forwarding::forward::{ForwardError, waits_for_conflict};
 use crate::forwarding::request::hash::hash;
 use crate::forwarding::{ApiError, Call};
 use crate::notes::erasure::OtherReading;
+use crate::notes::error::OperationError;
 use crate::notes::links::{self, LinkPlanner};
 use crate::notes::source::Source;
 use crate::notes::{authors, exclusions, history, operations, past, range_report, scrolls};
@@ -82,7 +83,7 @@ impl Operation {
         let to_phext = to_phext.unwrap_or_else(|| phext.clone());
         let (from, to) = rename.to_wire();
         if phext == to_phext && rename.is_into_itself() {
-            return Err(ApiError::IntoItself { from: as_given(&from).to_owned(), to });
+            return Err(OperationError::IntoItself { from: as_given(&from).to_owned(), to }.into());
         }
         let kind = if transfer == Transfer::Move { Kind::Move } else { Kind::Copy };
         Ok(Self::new(kind, phext, from).with(|op| RangeOp { to_phext, to, overwrite, ..op }))
@@ -111,7 +112,7 @@ impl Operation {
 
     pub fn delete(phext: String, pattern: &str, erases: bool) -> Result<Self, ApiError> {
         if pattern.trim().trim_matches('/').is_empty() {
-            return Err(ApiError::NoPattern);
+            return Err(OperationError::NoPattern.into());
         }
         Ok(Self { erases, ..Self::new(Kind::Delete, phext, Pattern::parse(pattern)?.to_wire()) })
     }
@@ -220,7 +221,7 @@ impl Operation {
     ) -> Result<RangeReport, ApiError> {
         let is_erasure = self.erases || self.op.kind() == Kind::EraseHistory;
         if is_erasure && caller.shard.undo_account(&call.app.directory().read()) > 0 {
-            return Err(ApiError::CannotErase);
+            return Err(OperationError::CannotErase.into());
         }
         let idempotency = self.idempotency(call, caller)?;
         let is_joined = self.erases && call.app.directory().read().allows(Feature::DiskRefusals);
@@ -265,10 +266,12 @@ impl Operation {
         mut idempotency: Idempotency,
         until: Option<Instant>,
     ) -> Result<RangeReport, ApiError> {
+        let may_lack_space = |error: &ApiError| {
+            matches!(error, ApiError::Forward(ForwardError::DiskShareUsed { .. }))
+                || matches!(error.part(), Some(OperationError::Cancelled))
+        };
         let deletion = match self.follow(call, caller, idempotency.clone(), None, until).await {
-            Err(ApiError::Forward(ForwardError::DiskShareUsed { .. }) | ApiError::Cancelled)
-                if !self.op.discards_texts =>
-            {
+            Err(error) if may_lack_space(&error) && !self.op.discards_texts => {
                 let reason = "the deletion was refused or cancelled. On a full disk, a large \
                               folder needs cluster version 11: run `ranch upgrade --finish`, or \
                               erase smaller folders";
@@ -284,8 +287,12 @@ impl Operation {
         (self.op, idempotency) = self.op.following_erasure(&idempotency);
         let erased = match self.follow(call, caller, idempotency, None, until).await {
             // As for any deletion, it is no error if nothing matches.
-            Err(ApiError::NoSource { .. }) => return Ok(deleted),
-            erased => erased.map_err(|error| error.after_changing(deleted.scrolls))?,
+            Err(error) if matches!(error.part(), Some(OperationError::NoSource { .. })) => {
+                return Ok(deleted);
+            }
+            erased => {
+                erased.map_err(|error| OperationError::after_changing(deleted.scrolls, error))?
+            }
         };
         let RangeReport { done, id, revision, erasure, .. } = range_report::report(&erased, false)?;
         Ok(RangeReport { done, id, revision, erasure, ..deleted })
@@ -345,7 +352,7 @@ impl Operation {
     fn check(&self, progress: &RangeProgress) -> Result<(), ApiError> {
         let Some(error) = range_report::error(&self.op, progress)? else { return Ok(()) };
         let done = progress.done.filter(|_| progress.state() != State::Done).unwrap_or_default();
-        Err(error.after_changing(done.scrolls()))
+        Err(OperationError::after_changing(done.scrolls(), error))
     }
 
     /// The progress at the end of the operation, or at the time `until`.
@@ -379,7 +386,7 @@ impl Operation {
                 Err(_) if is_unknown && !self.op.dry_run => {
                     return Err(ForwardError::OutcomeUnknown.into());
                 }
-                Err(error) => return Err(error.after_changing(changed)),
+                Err(error) => return Err(OperationError::after_changing(changed, error)),
             };
             is_unknown = false;
             if let (State::Outdated, Some(planner)) = (progress.state(), &mut planner) {
@@ -408,7 +415,7 @@ impl Operation {
                 return Err(ForwardError::OutcomeUnknown.into());
             } else if is_stalled {
                 let outcome = self.make_final(call, caller, &idempotency, stall_error()).await;
-                return outcome.map_err(|error| error.after_changing(changed));
+                return outcome.map_err(|error| OperationError::after_changing(changed, error));
             }
             if waits {
                 tokio::time::sleep(CONFLICT_PAUSE).await;

@@ -28,6 +28,7 @@ use crate::forwarding::cutting::{self, GROUP_BYTES_MAX};
 use crate::forwarding::forward::UploadId;
 use crate::forwarding::{ApiError, App, Call, Caller};
 use crate::notes::Notes;
+use crate::notes::error::FileError;
 use crate::notes::files::Download;
 use crate::notes::scrolls::{self, ScrollAddress};
 use crate::notes::source::PARTS_IN_FLIGHT_MAX;
@@ -94,7 +95,7 @@ impl<'a> Upload<'a> {
             Self::new(call, notes, id, state, true)
         };
         if upload.length() != length {
-            return Err(ApiError::UploadSize { size: upload.length() });
+            return Err(FileError::UploadSize { size: upload.length() }.into());
         }
         Ok(upload)
     }
@@ -221,7 +222,7 @@ impl<'a> Upload<'a> {
     pub async fn digest(&self) -> Result<Digest, ApiError> {
         let end = self.length();
         if let Some(gap) = self.gaps(0..end).first() {
-            return Err(ApiError::UploadIncomplete { start: gap.start, end: gap.end });
+            return Err(FileError::UploadIncomplete { start: gap.start, end: gap.end }.into());
         }
         let start = self.digest.get().length();
         if start < end {
@@ -243,7 +244,7 @@ impl<'a> Upload<'a> {
         while let Some((start, reply)) = replies.next().await {
             let reply = reply?;
             if reply.upload.is_none_or(|state| state.number != self.command.number) {
-                return Err(ApiError::UploadEnded);
+                return Err(FileError::UploadEnded.into());
             }
             if reply.bytes.len() != PIECE_BYTES.min((end - start) as usize) {
                 return Err(ApiError::InvalidReply);
@@ -274,7 +275,8 @@ impl<'a> Upload<'a> {
             let result = self.app.forward.add_parts(&self.id, add).await?;
             let outcome = result.results.first().ok_or(ApiError::InvalidReply)?;
             let Some(state) = result.upload.filter(|it| it.number == self.command.number) else {
-                return Err(scrolls::check(outcome).err().unwrap_or(ApiError::UploadEnded));
+                scrolls::check(outcome)?;
+                return Err(FileError::UploadEnded.into());
             };
             self.note(state.received);
             match outcome.status() {
@@ -285,7 +287,7 @@ impl<'a> Upload<'a> {
                 },
                 // The history has dropped the source of a copy. The read of its bytes reports that.
                 OpStatus::OpNotStaged => {}
-                OpStatus::OpInvalid => return Err(ApiError::UploadFragmented),
+                OpStatus::OpInvalid => return Err(FileError::UploadFragmented.into()),
                 _ => scrolls::check(outcome)?,
             }
         }

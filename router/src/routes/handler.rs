@@ -8,7 +8,7 @@ use http::HeaderMap;
 
 use super::index::Arguments;
 use super::table::Inline;
-use crate::cluster::monitor::Monitor;
+use crate::control_plane::ControlPlane;
 use crate::forwarding::auth::{Caller, Identity};
 use crate::forwarding::request::body::BodyLimit;
 use crate::forwarding::{ApiError, App, Call};
@@ -69,7 +69,7 @@ pub struct Admin<'a> {
     pub call: &'a Call<'a>,
     pub arguments: Arguments<'a>,
     pub body: Bytes,
-    pub monitor: &'a Monitor,
+    pub control: &'a dyn ControlPlane,
 }
 
 /// The inputs of an OAuth handler.
@@ -84,7 +84,7 @@ pub struct Oauth<'a> {
 /// The inputs of a handler that acts for nobody, and reads no body.
 pub struct Plain<'a> {
     pub app: &'a App,
-    pub monitor: &'a Monitor,
+    pub control: &'a dyn ControlPlane,
     pub headers: &'a HeaderMap,
     /// Not decoded, so that a malformed query does not fail a health check that ignores it.
     pub query: Option<&'a str>,

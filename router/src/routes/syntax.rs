@@ -1,10 +1,12 @@
-//! The macros that turn the route table into data; `table.rs` explains the syntax.
+//! The macro that turns a route table into data; `table.rs` explains the syntax.
 //!
 //! Each route becomes a struct literal with the section's shared fields and the route's columns. So
 //! the compiler rejects a field that is missing, repeated or of the wrong type.
 
-/// Defines `ROUTES`, and `Inline` for the handlers that are not boxed.
-macro_rules! routes {
+/// Defines `ROUTES`. For the router's own table, it also defines `Inline`, with the handlers that
+/// are not boxed.
+#[macro_export]
+macro_rules! route_table {
     ($(
         [$prefix:literal] $shared:tt
         inputs $kind:ident $inputs:tt
@@ -19,61 +21,67 @@ macro_rules! routes {
     )+) => {
         // A handler uses only some of its section's inputs.
         #[allow(unused_variables)]
-        pub static ROUTES: &[Route] = &[$($(
-            syntax::route!(concat!($prefix, $path), $shared $columns $values [$(
-                Endpoint {
+        pub static ROUTES: &[$crate::routes::Route] = &[$($(
+            $crate::route_table!(@route concat!($prefix, $path), $shared $columns $values [$(
+                $crate::routes::Endpoint {
                     methods: &[$(http::Method::$method),+],
-                    effect: Effect::$effect,
+                    effect: $crate::routes::Effect::$effect,
                     description: &$description,
-                    handler: syntax::handler!(
-                        $(inline $inline)? => $kind [$($($setting),+)?] $inputs $handler
+                    handler: $crate::route_table!(
+                        @handler $(inline $inline)? => $kind [$($($setting),+)?] $inputs $handler
                     ),
                 }
             ),*]),
         )+)+];
 
-        /// The handlers that run within the dispatcher's future.
-        #[derive(Clone, Copy)]
-        pub enum Inline {
-            $($($($($inline,)?)*)+)+
-        }
-
-        impl Inline {
-            #[allow(unused_variables)]
-            pub async fn run(self, inputs: handler::Tenant<'_>) -> handler::Outcome {
-                match self {
-                    $($($($(Self::$inline => {
-                        let handler::$kind $inputs = inputs;
-                        std::pin::pin!($handler).await
-                    })?)*)+)+
-                }
-            }
-        }
+        $crate::route_table! { @inline $($($($($inline $kind $inputs $handler;)?)*)+)+ }
     };
-}
 
-macro_rules! route {
     (
-        $path:expr,
+        @route $path:expr,
         { $($field:ident: $shared:expr),* } [$($column:ident),*] [$($value:expr),*] $endpoints:tt
     ) => {
-        Route { path: $path, $($field: $shared,)* $($column: $value,)* endpoints: &$endpoints }
+        $crate::routes::Route {
+            path: $path, $($field: $shared,)* $($column: $value,)* endpoints: &$endpoints
+        }
     };
-}
 
-macro_rules! handler {
-    (inline $inline:ident => $($unused:tt)+) => {
-        handler::Handler::Inline(Inline::$inline)
+    (@handler inline $inline:ident => $($unused:tt)+) => {
+        $crate::routes::handler::Handler::Inline(Inline::$inline)
     };
-    (=> $kind:ident [$($setting:expr),*] $inputs:tt $handler:expr) => {
-        handler::Handler::$kind($($setting,)* |inputs| {
+    (@handler => $kind:ident [$($setting:expr),*] $inputs:tt $handler:expr) => {
+        $crate::routes::handler::Handler::$kind($($setting,)* |inputs| {
             // Unlike an async block, a function keeps an unused body open until it returns.
-            async fn run(handler::$kind $inputs: handler::$kind<'_>) -> handler::Outcome {
+            async fn run(
+                $crate::routes::handler::$kind $inputs: $crate::routes::handler::$kind<'_>,
+            ) -> $crate::routes::handler::Outcome {
                 $handler.await
             }
             Box::pin(run(inputs))
         })
     };
-}
 
-pub(super) use {handler, route, routes};
+    (@inline) => {};
+    (@inline $($inline:ident $kind:ident $inputs:tt $handler:expr;)+) => {
+        /// The handlers that run within the dispatcher's future.
+        #[derive(Clone, Copy)]
+        pub enum Inline {
+            $($inline,)+
+        }
+
+        impl Inline {
+            #[allow(unused_variables)]
+            pub(crate) async fn run(
+                self,
+                inputs: $crate::routes::handler::Tenant<'_>,
+            ) -> $crate::routes::handler::Outcome {
+                match self {
+                    $(Self::$inline => {
+                        let $crate::routes::handler::$kind $inputs = inputs;
+                        std::pin::pin!($handler).await
+                    })+
+                }
+            }
+        }
+    };
+}

@@ -114,7 +114,7 @@ impl Router {
             let stopped = async {
                 let _ = stopped.await;
             };
-            serve(listener, served, options, stopped).await.unwrap();
+            serve(listener, served, options, ranch_control::start, stopped).await.unwrap();
         });
         Self { shards, addr, stop: Some(stop), task }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::Method;
+use ranch_control::{TenantsFile, TenantsFileError};
 use ranch_memory_shards::apply_to_directory;
 use ranch_platform::host::processor_time;
 use ranch_proto::api_key::KeyHash;
@@ -14,7 +15,7 @@ use ranch_proto::schema::{
     meta_command::Action,
 };
 use ranch_proto::{Directory, Shards};
-use ranch_router::{Options, TenantsFile, TenantsFileError};
+use ranch_router::Options;
 use serde_json::{Value, json};
 
 use crate::support::{ADMIN, Fault, LIMIT, MemoryShards, Router, WILL, new_shards};

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use http::Method;
+use ranch_control::TenantsFile;
 use ranch_proto::Shards;
 use ranch_proto::schema::TenantRecord;
-use ranch_router::TenantsFile;
 use serde_json::{Value, json};
 
 use crate::support::{ADMIN, Client, MemoryShards, Router, new_shards};

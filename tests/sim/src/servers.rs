@@ -32,7 +32,8 @@ pub(crate) async fn node(process: &Process, id: u32, config: &Config) -> Result<
     if let Some(addr) = listen {
         let (listener, stopped) =
             (Listener::bind(&addr, false).await?, async { _ = router_stopped.await });
-        let serving = ranch_router::serve(listener, node.shards(), router_options, stopped);
+        let (shards, control) = (node.shards(), ranch_control::start);
+        let serving = ranch_router::serve(listener, shards, router_options, control, stopped);
         router = Some(tokio::spawn(serving));
     }
     let fault = tokio::select! {
@@ -62,7 +63,8 @@ pub(crate) async fn router(process: &Process, config: &Config) -> Result<(), Fai
         config.nodes.iter().map(|node| (NodeId(node.id), node.addr.clone())).collect();
     let links = router_link_options();
     let (shards, stopped) = (Arc::new(RemoteShards::start(&nodes, links)), process.stop.notified());
-    Ok(ranch_router::serve(listener, shards, router_options(config, false), stopped).await?)
+    let options = router_options(config, false);
+    Ok(ranch_router::serve(listener, shards, options, ranch_control::start, stopped).await?)
 }
 
 fn router_options(config: &Config, is_embedded: bool) -> Options {

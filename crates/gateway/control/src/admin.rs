@@ -16,12 +16,12 @@ pub(crate) mod verify;
 
 use http::StatusCode;
 use ranch_api::admin::{ClusterResponse, Task};
+use ranch_router::toolkit::describe::{self, Description, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{handover, node_statuses};
-use crate::describe::{self, Description, json};
-use crate::forwarding::{ApiError, Call};
-use crate::http::response::{self, Response};
 
 pub async fn status(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiError> {
     if call.query.flag("current")? {

@@ -10,10 +10,7 @@ use ranch_api::operations::TenantOperation;
 use ranch_proto::schema::{DiskStatus, GroupStatus, NodeRecord, NodeStatusReply};
 use ranch_proto::versions::FIXES;
 use ranch_proto::{Directory, GroupId, NodeId, ReplicaId, ShardError, hex};
-
-use crate::forwarding::App;
-use crate::http::date;
-use crate::notes::range_report;
+use ranch_router::toolkit::{App, date, range_report};
 
 /// Nodes that do not respond in this time count as down. It is longer for distant nodes.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);

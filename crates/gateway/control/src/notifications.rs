@@ -19,6 +19,7 @@ use ranch_api::admin::{Check, Finding, Severity};
 use ranch_platform::{atomic_file, host};
 use ranch_proto::schema::{MetaCommand, MetaStatus, SetSecret, meta_command::Action};
 use ranch_proto::{Directory, RequestId};
+use ranch_router::toolkit::{App, DIRECTORY_TIMEOUT, ForwardError, date, truncate};
 use tokio::time::Instant;
 
 use self::heartbeat::Heartbeats;
@@ -28,10 +29,6 @@ use self::settings::Settings;
 use self::webhook::WebhookError;
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{backup, node_subject};
-use crate::forwarding::App;
-use crate::forwarding::forward::{DIRECTORY_TIMEOUT, ForwardError};
-use crate::http::date;
-use crate::truncate::truncate;
 
 /// The name of the secret setting with the ledger.
 const LEDGER: &str = "notifications.state";

@@ -1,10 +1,18 @@
 //! `openapi.json`: the description of the API in `OpenAPI` 3.1, generated once from the route
-//! table.
+//! tables of the router and the control plane.
 
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use http::Method;
+use ranch_router::routes::{Audience, Route};
+use ranch_router::toolkit::describe::schema::Derived;
+use ranch_router::toolkit::describe::{
+    Description, IDEMPOTENCY_KEY, OBJECT, Parameter, ParameterLocation, Reply, SCROLL,
+    TEXT_OR_JSON, header, reply,
+};
+use ranch_router::toolkit::response::{self, JSON, Response};
+use ranch_router::toolkit::{BASE, Problem};
 use utoipa::openapi::header::HeaderBuilder;
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::request_body::RequestBodyBuilder;
@@ -18,16 +26,7 @@ use utoipa::openapi::{
     Paths, RefOr, Required, Schema,
 };
 
-use crate::describe::schema::Derived;
-use crate::describe::{
-    Description, IDEMPOTENCY_KEY, OBJECT, Parameter, ParameterLocation, Reply, SCROLL,
-    TEXT_OR_JSON, header, reply,
-};
-use crate::forwarding::Problem;
-use crate::front::admin::tenants::show::TenantInfo;
-use crate::http::response::{self, JSON, Response};
-use crate::paths::BASE;
-use crate::routes::{Audience, Route};
+use crate::admin::tenants::show::TenantInfo;
 
 const UTF8_BYTES: &str = r#"{"type":"string","format":"binary","description":"Text in UTF-8."}"#;
 const ABOUT: &str = "A replicated store of scrolls at phext coordinates, with SQ's API and a REST \
@@ -70,7 +69,7 @@ struct Operation<'a> {
 }
 
 /// Responds with the document. Only the first call reads `routes`.
-pub fn respond(routes: &[Route]) -> Response {
+pub fn respond(routes: impl Iterator<Item = &'static Route>) -> Response {
     static DOCUMENT: OnceLock<Bytes> = OnceLock::new();
     // Serializing fails only for maps with non-string keys, and there are none.
     let generate = || serde_json::to_vec(&document(routes)).unwrap_or_default().into();
@@ -96,9 +95,9 @@ fn operations(route: &Route) -> impl Iterator<Item = Operation<'_>> {
     })
 }
 
-fn document(routes: &[Route]) -> OpenApi {
+fn document(routes: impl Iterator<Item = &'static Route>) -> OpenApi {
     let mut paths = Paths::new();
-    for operation in routes.iter().flat_map(operations) {
+    for operation in routes.flat_map(operations) {
         let item = PathItem::new(operation.method.clone(), operation_of(&operation));
         paths.paths.entry(path(operation.route)).or_default().merge_operations(item);
     }

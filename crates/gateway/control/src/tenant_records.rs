@@ -1,31 +1,15 @@
-//! Builds and checks records of tenants and keys, for the API and the tenants file.
+//! Checks and describes the records of tenants, for the API and the tenants file.
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use ranch_proto::api_key::KeyHash;
-use ranch_proto::schema::{KeyRecord, Role, TenantRecord};
+use ranch_proto::schema::TenantRecord;
 use ranch_proto::{Directory, Shards};
+use ranch_router::toolkit::{ApiError, Forward};
 
-use crate::forwarding::ApiError;
-use crate::forwarding::forward::Forward;
-use crate::http::date;
+use crate::error::AdminError;
 
 /// Maximum wait for the size of a history.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// A key as the meta group stores it. Its id is derived from the hash, which reveals nothing.
-pub fn key_record(hash: KeyHash, tenant: &str, role: Role) -> KeyRecord {
-    let [a, b, c, d, ..] = hash.0;
-    KeyRecord {
-        hash: Bytes::copy_from_slice(&hash.0),
-        key_id: format!("k-{a:02x}{b:02x}{c:02x}{d:02x}"),
-        tenant: tenant.to_owned(),
-        role: role.into(),
-        created_ms: date::now_ms(),
-        ..KeyRecord::default()
-    }
-}
 
 /// The location of a tenant's data, as the API shows it.
 pub fn data_dir(tenant: &TenantRecord) -> String {
@@ -38,7 +22,7 @@ pub fn check_zone(directory: &Directory, zone: &str) -> Result<(), ApiError> {
     if zones.contains(zone) {
         return Ok(());
     }
-    Err(ApiError::NoZone { zones: zones.into_iter().map(str::to_owned).collect() })
+    Err(AdminError::NoZone { zones: zones.into_iter().map(str::to_owned).collect() }.into())
 }
 
 /// Why a quota needs the operator's `force`.

@@ -22,12 +22,11 @@ mod sidecar;
 mod sync;
 
 use ranch_api::tenants_file::FileError;
+use ranch_router::toolkit::ForwardError;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 pub use service::TenantsFile;
-
-use crate::forwarding::ForwardError;
 
 /// The result of a synchronisation with the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]

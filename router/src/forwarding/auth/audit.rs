@@ -53,12 +53,14 @@ impl Details {
     }
 
     /// Adds the ids of the keys that have ended with the revoked one.
+    #[must_use]
     pub fn with_descendants(self, ids: &[String]) -> Self {
         Self { descendants: (!ids.is_empty()).then(|| ids.join(",")), ..self }
     }
 
     /// The details of a repeated change. Each attempt draws new key ids, so only the first one's
     /// result or `secret` names the key.
+    #[must_use]
     pub fn repeated(self, call: &Call<'_>, result: &MetaResult, secret: Option<&str>) -> Self {
         let directory = call.app.directory().read();
         let key = match result.record.as_ref().and_then(|record| record.entity.as_ref()) {

@@ -84,7 +84,7 @@ pub fn parse_rule(rule: &ScopeRule, key_role: KeyRole) -> Result<schema::ScopeRu
 }
 
 /// A rule as it was given.
-pub(crate) fn show(stored: &schema::ScopeRule) -> ScopeRule {
+pub fn show(stored: &schema::ScopeRule) -> ScopeRule {
     let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     let role = match stored.access() {
         Access::Unspecified => None,

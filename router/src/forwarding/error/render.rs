@@ -40,10 +40,6 @@ impl ApiError {
             Self::MethodNotAllowed { allowed } => {
                 headers.extend(HeaderValue::try_from(allowed).ok().map(|names| (ALLOW, names)));
             }
-            Self::RangeBeyondEnd { length } => {
-                let range = HeaderValue::try_from(format!("bytes */{length}"));
-                headers.extend(range.map(|range| (http::header::CONTENT_RANGE, range)));
-            }
             Self::EncodedBody => {
                 headers.insert(ACCEPT_ENCODING, negotiate::GZIP);
             }
@@ -60,39 +56,36 @@ impl ApiError {
             ) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from(*wait_s));
             }
-            Self::KeptReadsFull => {
-                headers.insert(RETRY_AFTER, HeaderValue::from_static("60"));
-            }
             _ if status == StatusCode::SERVICE_UNAVAILABLE => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
             _ => {}
+        }
+        if let Self::Part(part) = self {
+            part.0.add_headers(response.headers_mut());
         }
         response
     }
 
     fn problem(&self, status: StatusCode, name: &str, field: Option<&'static str>) -> Problem {
         let unknown = matches!(self, Self::Forward(ForwardError::OutcomeUnknown));
+        let part = if let Self::Part(part) = self { Some(part) } else { None };
         Problem {
             kind: format!("urn:ranch:error:{name}"),
             title: status.canonical_reason().unwrap_or("Error"),
             status: status.as_u16(),
             detail: self.message(),
             field,
-            failed: if let Self::Op { index, .. } = self { Some(*index) } else { None },
+            failed: part.and_then(|it| it.0.failed_op()),
             outcome: unknown.then_some("unknown"),
-            revision: if let Self::ChangesGone { revision } = self {
-                Some(*revision)
-            } else {
-                None
-            },
+            revision: part.and_then(|it| it.0.revision()),
         }
     }
 }
 
 /// A problem document (RFC 9457).
 #[derive(Serialize, ToSchema)]
-pub(crate) struct Problem {
+pub struct Problem {
     #[serde(rename = "type")]
     kind: String,
     title: &'static str,

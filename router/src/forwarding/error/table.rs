@@ -1,4 +1,4 @@
-//! The table of errors: the status, name and field of each.
+//! The table of the shared errors: the status, name and field of each.
 
 use http::StatusCode;
 use ranch_proto::child_key::ChildKeyError;
@@ -7,7 +7,7 @@ use ranch_proto::phext::PhextNameError;
 use crate::forwarding::{ApiError, ForwardError};
 
 /// Status, name in the `type` of a problem document, and the field at fault.
-pub(super) type Row = (StatusCode, &'static str, Option<&'static str>);
+pub type Row = (StatusCode, &'static str, Option<&'static str>);
 
 impl ApiError {
     /// The name of this error, as in the `type` of a problem document.
@@ -15,8 +15,8 @@ impl ApiError {
         self.row().1
     }
 
-    #[expect(clippy::too_many_lines, reason = "one table with a row for each error")]
-    pub(super) fn row(&self) -> Row {
+    /// The status, name and field of this error.
+    pub fn row(&self) -> Row {
         use StatusCode as S;
         match self {
             Self::Unauthorized => (S::UNAUTHORIZED, "unauthorized", None),
@@ -44,106 +44,39 @@ impl ApiError {
             Self::TransferCoding => {
                 (S::BAD_REQUEST, "transfer-encoding", Some("Transfer-Encoding"))
             }
-            Self::BadSearch { field, .. } => (S::BAD_REQUEST, "search", Some(field)),
             Self::BadScope { .. } => (S::BAD_REQUEST, "scope", Some("scope")),
-            Self::BadQuery { .. } => (S::BAD_REQUEST, "query", None),
             Self::BadJson { .. } => (S::BAD_REQUEST, "json", Some("body")),
             Self::NotUtf8 { .. } => (S::BAD_REQUEST, "not-utf8", Some("s")),
             Self::Delimiter { .. } => (S::BAD_REQUEST, "delimiter", Some("s")),
             Self::IsFile => (S::CONFLICT, "is-file", Some("c")),
-            Self::FileAtCoordinate => (S::BAD_REQUEST, "file-at-coordinate", Some("c")),
-            Self::RangeBeyondEnd { .. } => (S::RANGE_NOT_SATISFIABLE, "range", Some("Range")),
-            Self::NoUpload => (S::NOT_FOUND, "no-upload", Some("upload")),
-            Self::UploadEnded => (S::CONFLICT, "no-upload", Some("upload")),
-            Self::UploadIncomplete { .. } => (S::CONFLICT, "upload-incomplete", Some("upload")),
-            Self::UploadSize { .. } => (S::CONFLICT, "upload-size", Some("size")),
-            Self::UploadHash { .. } => (S::UNPROCESSABLE_ENTITY, "upload-hash", Some("hash")),
             Self::BodyHash { .. } => (S::UNPROCESSABLE_ENTITY, "body-hash", Some("X-Ranch-Hash")),
-            Self::UploadFragmented => (S::CONFLICT, "upload-fragmented", Some("offset")),
-            Self::TooManyUploads => (S::INSUFFICIENT_STORAGE, "too-many-uploads", None),
             Self::DamagedGzip => (S::BAD_REQUEST, "gzip", Some("body")),
             Self::BrokenBody => (S::BAD_REQUEST, "broken-body", Some("body")),
             Self::SlowBody => (S::REQUEST_TIMEOUT, "slow-body", Some("body")),
             Self::BodyTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "body-too-large", Some("body")),
-            Self::ListTooLong { .. } => (S::PAYLOAD_TOO_LARGE, "list-too-long", Some("body")),
             Self::TooManyOps { .. } => (S::PAYLOAD_TOO_LARGE, "too-many-ops", Some("ops")),
-            Self::BatchReadsTooMuch { .. } => {
-                (S::PAYLOAD_TOO_LARGE, "batch-reads-too-much", Some("ops"))
-            }
-            Self::KeptReadsFull => (S::TOO_MANY_REQUESTS, "kept-reads-full", Some("ops")),
-            Self::ChangedSince => (S::CONFLICT, "changed-since", Some("c")),
-            Self::Op { error, .. } => error.row_in_a_batch(),
             Self::ScrollTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "scroll-too-large", Some("s")),
             Self::ScrollFull => (S::PAYLOAD_TOO_LARGE, "scroll-full", Some("s")),
-            Self::ExportTooLarge { .. } => (S::PAYLOAD_TOO_LARGE, "export-too-large", Some("p")),
             Self::NotFound => (S::NOT_FOUND, "not-found", None),
             Self::NoScroll { .. } => (S::NOT_FOUND, "no-scroll", Some("c")),
-            Self::FutureRevision { field, .. } => (S::BAD_REQUEST, "future-revision", Some(field)),
-            Self::NoVersion { .. } => (S::NOT_FOUND, "no-scroll", Some("at")),
-            Self::VersionDropped { .. } | Self::TextLost { .. } | Self::PastUnknown { .. } => {
-                (S::GONE, "version-dropped", Some("at"))
-            }
-            Self::NoPattern => (S::BAD_REQUEST, "no-pattern", Some("prefix")),
-            Self::NotOneScroll { .. } | Self::OnlyFolderHasHistory { .. } => {
-                (S::CONFLICT, "not-one-scroll", Some("recursive"))
-            }
-            Self::NoSource { .. } => (S::NOT_FOUND, "no-scroll", Some("from")),
-            Self::Ambiguous { .. } => (S::CONFLICT, "ambiguous", None),
-            Self::IntoItself { .. } => (S::BAD_REQUEST, "into-itself", Some("to")),
-            Self::InvalidTarget { .. } => (S::BAD_REQUEST, "invalid-target", Some("to")),
-            Self::TargetExists { .. } => (S::CONFLICT, "target-exists", Some("to")),
-            Self::LinksNotUpdated { .. } => {
-                (S::CONFLICT, "links-not-updated", Some("update_links"))
-            }
-            Self::NoteOutOfScope { .. } => (S::FORBIDDEN, "out-of-scope", None),
-            Self::ChangedLater { .. } => (S::CONFLICT, "changed-later", Some("until")),
-            Self::Cancelled => (S::CONFLICT, "cancelled", None),
-            Self::NoOperation => (S::NOT_FOUND, "no-operation", Some("id")),
-            Self::Stopped { error, .. } => error.row(),
-            Self::ChangesGone { .. } => (S::GONE, "changes-gone", Some("from")),
             Self::NoTenant { .. } => (S::NOT_FOUND, "no-tenant", Some("tenant")),
-            Self::NoNode { .. } => (S::NOT_FOUND, "no-node", Some("node")),
-            Self::NoShard { .. } => (S::NOT_FOUND, "no-shard", Some("shard")),
-            Self::NoZone { .. } => (S::BAD_REQUEST, "no-zone", Some("home_zone")),
             Self::NotNow { .. } => (S::CONFLICT, "not-now", None),
             Self::MethodNotAllowed { .. } => (S::METHOD_NOT_ALLOWED, "method", None),
             Self::Changed { .. } => (S::PRECONDITION_FAILED, "changed", Some("If-Match")),
-            Self::MergeConflict { .. } => {
-                (S::PRECONDITION_FAILED, "merge-conflict", Some("merge_base"))
-            }
             Self::KeyReused => {
                 (S::UNPROCESSABLE_ENTITY, "idempotency-key", Some("Idempotency-Key"))
             }
-            Self::TenantTaken { .. } => (S::CONFLICT, "tenant-taken", Some("tenant_id")),
-            Self::KeyTaken | Self::KeyEnded => (S::CONFLICT, "key-taken", Some("key")),
-            Self::HistoryUnknown => (S::SERVICE_UNAVAILABLE, "unavailable", None),
-            Self::NoKey | Self::NoAdminKey => (S::NOT_FOUND, "no-key", Some("key_id")),
             Self::ChildKey(error) => child_key_row(*error),
-            Self::NoTenantsFile => (S::CONFLICT, "no-tenants-file", None),
-            Self::TenantsFile { .. } => (S::UNPROCESSABLE_ENTITY, "tenants-file", None),
-            Self::Exists { .. } => (S::CONFLICT, "exists", None),
             Self::Refused { .. } => (S::BAD_REQUEST, "refused", None),
             Self::QuotaExceeded => (S::INSUFFICIENT_STORAGE, "quota-exceeded", None),
             Self::UndoFull => (S::INSUFFICIENT_STORAGE, "undo-full", None),
-            Self::CannotErase => (S::FORBIDDEN, "cannot-erase", None),
             Self::UpgradePending { .. } => (S::SERVICE_UNAVAILABLE, "upgrade-pending", None),
             Self::Forward(error) => forward_row(*error),
-            Self::NoSimilarity { .. } => (S::SERVICE_UNAVAILABLE, "no-similarity", None),
             Self::NoRandomness => (S::SERVICE_UNAVAILABLE, "no-randomness", None),
             Self::TooManyConnections => (S::SERVICE_UNAVAILABLE, "overloaded", None),
             Self::InvalidReply => (S::INTERNAL_SERVER_ERROR, "garbled", None),
+            Self::Part(part) => part.0.row(),
         }
-    }
-
-    /// The row of an error in one operation. The fields have the names in the JSON of a batch.
-    fn row_in_a_batch(&self) -> Row {
-        let (status, name, field) = self.row();
-        let field = match field {
-            Some("s") => Some("text"),
-            Some("If-Match") => Some("if_rev"),
-            other => other,
-        };
-        (status, name, field)
     }
 }
 

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use ranch_proto::directory::SharedDirectory;
-use ranch_proto::{Directory, Shards};
+use ranch_proto::schema::{reply, request};
+use ranch_proto::{Directory, GroupId, Shards};
 
-use super::{Forward, ForwardError};
+use super::{Forward, ForwardError, RequestKind, invalid_reply};
 
 /// Maximum wait for a change that the meta group has made, or for the directory of a new router.
 pub const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,6 +25,15 @@ impl<S: Shards> Forward<S> {
         let epoch = Box::pin(self.current_epoch()).await?;
         let is_current = self.wait_for_directory(CATCH_UP_TIMEOUT, |it| it.epoch >= epoch).await;
         if is_current { Ok(()) } else { Err(ForwardError::Unavailable) }
+    }
+
+    /// An epoch of the directory that includes every change acknowledged before.
+    async fn current_epoch(&self) -> Result<u64, ForwardError> {
+        let request = super::request(GroupId::META, request::Body::Members(true));
+        match self.send_with_retries(request, RequestKind::Read, self.deadline).await? {
+            reply::Body::Members(members) => Ok(members.epoch),
+            _ => Err(invalid_reply(GroupId::META)),
+        }
     }
 
     /// Waits until `condition` holds for the directory. Returns false after `timeout`.

@@ -94,7 +94,7 @@ impl<S: Shards> Forward<S> {
 
     /// The nearest replica of a shard; `None` if all are on the local network. There, it would
     /// save little, and a follower that hangs would delay the read.
-    pub(super) fn nearby_replica(&self, shard: GroupId) -> Option<NodeId> {
+    pub fn nearby_replica(&self, shard: GroupId) -> Option<NodeId> {
         (self.farthest_replica(shard) > LOCAL_MAX).then(|| self.nearest_replica(shard))?
     }
 

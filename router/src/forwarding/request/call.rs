@@ -15,7 +15,7 @@ const IDEMPOTENCY_KEY_MAX: usize = 255;
 
 /// A request as an endpoint receives it, without its body.
 #[derive(Clone, Copy)]
-pub(crate) struct Call<'a> {
+pub struct Call<'a> {
     pub app: &'a App,
     pub connection: u64,
     pub address: Option<IpAddr>,

@@ -24,6 +24,7 @@ use crate::forwarding::{ApiError, App, Call, Caller};
 use crate::http::response::{self, BodyError, EVENTS, Response};
 use crate::notes::Notes;
 use crate::notes::change_feeds::Prefix;
+use crate::notes::error::ChangesGone;
 use crate::notes::watcher::{Waited, Watcher};
 
 pub use sessions::{Sessions, begin_session, open, subscribe, unsubscribe};
@@ -157,7 +158,7 @@ impl Follower {
         }
         let changes = match tokio::time::timeout_at(until, self.watcher.next()).await.ok()? {
             Ok(changes) => changes,
-            Err(ApiError::ChangesGone { revision }) => {
+            Err(error) if let Some(&ChangesGone { revision }) = error.part() => {
                 self.watcher.move_to(revision);
                 return Some(self.resources.iter().map(|resource| resource.uri.clone()).collect());
             }

@@ -28,6 +28,7 @@ use crate::forwarding::accounting::budget::PAGE_MEMORY_BYTES;
 use crate::forwarding::auth::scope;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::notes::Notes;
+use crate::notes::error::OperationError;
 use crate::notes::scrolls::{self, ScrollAddress};
 use crate::truncate::{MESSAGE_BYTES_MAX, truncate};
 
@@ -365,8 +366,11 @@ pub async fn call(
         call.app.metrics.error(error.kind());
         message.extend(match error {
             ApiError::Forward(ForwardError::OutOfScope) => scope_hint(call, caller),
-            ApiError::NoScroll { coordinate: path, .. } | ApiError::NoSource { from: path } => {
-                lookalikes::of_path(call, caller, phext.as_deref(), path).await
+            ApiError::NoScroll { coordinate, .. } => {
+                lookalikes::of_path(call, caller, phext.as_deref(), coordinate).await
+            }
+            _ if let Some(OperationError::NoSource { from }) = error.part() => {
+                lookalikes::of_path(call, caller, phext.as_deref(), from).await
             }
             _ => None,
         });

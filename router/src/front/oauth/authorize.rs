@@ -24,7 +24,7 @@ use super::{READ, Server, WRITE, sha256};
 use crate::forwarding::auth::audit;
 use crate::forwarding::auth::confirmations;
 use crate::forwarding::auth::tokens::{Purpose, Token};
-use crate::forwarding::tenant_records::key_record;
+use crate::forwarding::key_record::key_record;
 use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::http::date;
 use crate::http::response::{self, Response};

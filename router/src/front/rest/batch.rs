@@ -1,6 +1,7 @@
 //! `batch`: many operations in one request. A batch that only reads is a consistent read of its
 //! shard. An atomic batch is one command, applied in one step. Other batches may be [`split`].
 
+mod error;
 mod reads;
 mod request;
 mod results;
@@ -28,6 +29,7 @@ use crate::notes::scrolls::{content_of, delimiter_in};
 use crate::notes::source::Source;
 use crate::notes::{attributes, expiry};
 
+use error::BatchError;
 use request::{Request, RequestedOp};
 use results::{Item, Results};
 
@@ -329,7 +331,7 @@ async fn execute_writes(
     match results.iter().flatten().next().map(OpResult::status) {
         Some(OpStatus::OpKeyReused) => return Err(ApiError::KeyReused),
         Some(OpStatus::OpTenantGone) => return Err(ApiError::Unauthorized),
-        Some(OpStatus::OpKeptReadsFull) => return Err(ApiError::KeptReadsFull),
+        Some(OpStatus::OpKeptReadsFull) => return Err(BatchError::KeptReadsFull.into()),
         Some(OpStatus::OpUndoFull) => return Err(ApiError::UndoFull),
         _ => {}
     }
@@ -355,7 +357,8 @@ fn first_failure(results: &[split::Outcome]) -> Option<usize> {
 fn lacks_texts(batch: &Batch, results: &[split::Outcome]) -> bool {
     let is_rolled_back = batch.atomic && first_failure(results).is_some();
     let mut pairs = batch.sent().zip(results.iter().flatten());
-    !is_rolled_back && pairs.any(|(op, result)| outcome(op, result) == Err(ApiError::ChangedSince))
+    let lacks_text = |error: ApiError| matches!(error.part(), Some(BatchError::ChangedSince));
+    !is_rolled_back && pairs.any(|(op, result)| outcome(op, result).is_err_and(lacks_text))
 }
 
 /// Maps the result of an operation in a command to an error.
@@ -363,12 +366,12 @@ fn outcome(op: &Op, result: &OpResult) -> Result<(), ApiError> {
     let reads = op.kind() == Kind::Read;
     match result.status() {
         OpStatus::OpTooLarge if reads => {
-            Err(ApiError::BatchReadsTooMuch { limit: ranch_proto::sizes::WHOLE_MAX })
+            Err(BatchError::BatchReadsTooMuch { limit: ranch_proto::sizes::WHOLE_MAX }.into())
         }
         // A retry whose first text has been erased, or was read before cluster version 8.
-        OpStatus::OpAborted => Err(ApiError::ChangedSince),
+        OpStatus::OpAborted => Err(BatchError::ChangedSince.into()),
         OpStatus::OpOk if reads && result.revision > 0 && result.text.is_none() => {
-            Err(ApiError::ChangedSince)
+            Err(BatchError::ChangedSince.into())
         }
         _ => scrolls::check(result),
     }

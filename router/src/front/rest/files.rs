@@ -23,6 +23,7 @@ use crate::http::range::{self, Requested};
 use crate::http::response::{self, BodyError, Response, ResponseBody};
 use crate::notes::Notes;
 use crate::notes::attributes::{self, EXECUTABLE, MTIME_MS};
+use crate::notes::error::FileError;
 use crate::notes::expiry::{self, KEEP_TTL, TTL_S};
 use crate::notes::files::{self, Download};
 use crate::notes::past::{self, AS_OF};
@@ -106,12 +107,12 @@ async fn commit(
     body::refuse(call, caller, body, "omitted with upload; send the bytes to uploads/").await?;
     let reference = COMMIT_PARAMETERS.map(|name| call.query.get(name).unwrap_or("-")).join("\n");
     let committed = async {
-        let upload = Upload::find(call, notes, id).await?.ok_or(ApiError::UploadEnded)?;
+        let upload = Upload::find(call, notes, id).await?.ok_or(FileError::UploadEnded)?;
         let digest = upload.digest().await?;
         let (hash, length) = (digest.hash(), upload.length());
         if expected.is_some_and(|expected| hash != expected) {
             upload.abandon().await;
-            return Err(ApiError::UploadHash { found: hex::encode(&hash) });
+            return Err(FileError::UploadHash { found: hex::encode(&hash) }.into());
         }
         let is_text =
             given.is_none() && digest.is_text() && length <= call.app.options.scroll_max_bytes;
@@ -126,7 +127,12 @@ async fn commit(
         scrolls::change(call, caller, address.clone(), change, updated).await
     };
     match committed.await {
-        Err(gone @ (ApiError::UploadEnded | ApiError::UploadIncomplete { .. })) => {
+        Err(gone)
+            if matches!(
+                gone.part(),
+                Some(FileError::UploadEnded | FileError::UploadIncomplete { .. })
+            ) =>
+        {
             scrolls::repeat(call, caller, address, &reference, gone, updated).await
         }
         outcome => outcome,
@@ -205,7 +211,7 @@ pub async fn download(
     };
     let range = match requested {
         Requested::All => 0..length,
-        Requested::Unsatisfiable => return Err(ApiError::RangeBeyondEnd { length }),
+        Requested::Unsatisfiable => return Err(FileError::RangeBeyondEnd { length }.into()),
         Requested::Part(range) => {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             let sent = format!("bytes {}-{}/{length}", range.start, range.end - 1);

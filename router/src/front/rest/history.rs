@@ -14,6 +14,7 @@ use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, JSON, Response};
 use crate::http::{SMALL_BYTES, date};
 use crate::notes::Notes;
+use crate::notes::error::{FileError, HistoryError};
 use crate::notes::files::Download;
 use crate::notes::history::{self, CompleteVersion, VERSIONS_MAX};
 use crate::notes::scrolls::{self, Change, REVISION, ScrollAddress};
@@ -99,14 +100,16 @@ pub async fn restore(
     let moment = call.query.get("at").unwrap_or_default();
     match write_again(call, caller, notes, &address, moment).await {
         // The first attempt of a retry may itself have pushed the version out of the history.
-        Err(
-            gone @ (ApiError::NoVersion { .. }
-            | ApiError::VersionDropped { .. }
-            | ApiError::FutureRevision { .. }
-            | ApiError::Forward(ForwardError::HistoryDropped)),
-        ) => scrolls::repeat(call, caller, &address, moment, gone, restored).await,
+        Err(gone)
+            if gone.part::<HistoryError>().is_some()
+                || gone == ApiError::Forward(ForwardError::HistoryDropped) =>
+        {
+            scrolls::repeat(call, caller, &address, moment, gone, restored).await
+        }
         // The client knows nothing about this upload.
-        Err(ApiError::UploadEnded) => Err(ForwardError::Unavailable.into()),
+        Err(error) if matches!(error.part(), Some(FileError::UploadEnded)) => {
+            Err(ForwardError::Unavailable.into())
+        }
         outcome => outcome,
     }
 }
@@ -125,7 +128,7 @@ async fn write_again(
     let media_type = first.version.media_type().map(str::to_owned);
     // The scroll may have been moved from a path to a numeric coordinate.
     if media_type.is_some() && address.coordinate.is_numeric() {
-        return Err(ApiError::FileAtCoordinate);
+        return Err(FileError::FileAtCoordinate.into());
     }
     let is_own = first.address == *address;
     if !is_own {

@@ -11,6 +11,7 @@ use ranch_proto::schema::RangeProgress;
 use crate::describe::{Description, NUMBER, Parameter, STRING, argument, json, query};
 use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::response::{self, Response};
+use crate::notes::error::OperationError;
 use crate::notes::{operations, range_report};
 
 /// Maximum value of the parameter `wait`, in seconds.
@@ -38,7 +39,7 @@ pub async fn cancel(call: &Call<'_>, caller: &Caller, id: &str) -> Result<Respon
 }
 
 fn parse_id(id: &str) -> Result<Bytes, ApiError> {
-    Ok(hex::decode(id).filter(|id| id.len() == 16).ok_or(ApiError::NoOperation)?.into())
+    Ok(hex::decode(id).filter(|id| id.len() == 16).ok_or(OperationError::NoOperation)?.into())
 }
 
 fn report(
@@ -46,7 +47,7 @@ fn report(
     caller: &Caller,
     progress: Option<RangeProgress>,
 ) -> Result<Response, ApiError> {
-    let mut progress = progress.ok_or(ApiError::NoOperation)?;
+    let mut progress = progress.ok_or(OperationError::NoOperation)?;
     operations::check_retention(call, caller, &mut progress);
     Ok(response::json(StatusCode::OK, &range_report::operation(progress)?))
 }

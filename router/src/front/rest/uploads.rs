@@ -19,6 +19,7 @@ use crate::forwarding::request::params::Query;
 use crate::forwarding::{ApiError, Call, Caller};
 use crate::http::body::Incoming;
 use crate::http::response::{self, Response};
+use crate::notes::error::FileError;
 use crate::notes::files::Download;
 use crate::notes::scrolls::ScrollAddress;
 use crate::notes::uploads::{self, Upload};
@@ -44,7 +45,7 @@ pub async fn show(
     address: &ScrollAddress,
 ) -> Result<Response, ApiError> {
     let upload = Upload::find(call, notes, uploads::named(call, caller, address)?).await?;
-    Ok(response::json(StatusCode::OK, &upload.ok_or(ApiError::NoUpload)?.state()))
+    Ok(response::json(StatusCode::OK, &upload.ok_or(FileError::NoUpload)?.state()))
 }
 
 pub async fn abandon(

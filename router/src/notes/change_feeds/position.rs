@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ranch_proto::schema::{ChangesReply, ListChanges};
 
-use super::{Cursor, Recent, SharedChange};
+use super::{ChangesGone, Cursor, Recent, SharedChange};
 use crate::forwarding::{ApiError, ForwardError};
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Position {
     /// If changes may be missing, or the reply is malformed. The position is then unchanged.
     pub fn accept(&mut self, mut reply: ChangesReply) -> Result<Vec<Arc<SharedChange>>, ApiError> {
         if reply.too_old {
-            return Err(ApiError::ChangesGone { revision: reply.revision });
+            return Err(ChangesGone { revision: reply.revision }.into());
         }
         let as_of = if reply.as_of == 0 { reply.revision } else { reply.as_of };
         // A reply that makes no progress would cause an endless loop.

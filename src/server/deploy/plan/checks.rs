@@ -285,7 +285,7 @@ impl<'a> Known<'a> {
         }
         let (known, member) = (self.node(node.id), self.member(node.id));
         let has_key = member.is_some_and(|it| !it.key.is_empty() && !it.revoked);
-        let readmission = ranch_router::readmission_message(node.id, &node.name);
+        let readmission = ranch_control::readmission_message(node.id, &node.name);
         let is_readmitted = self.status.is_some_and(|it| it.problems.contains(&readmission));
         // Its own status has the process id even if the node is not the service.
         let own = machine.status.iter().flat_map(|it| &it.nodes).find(|it| it.id == node.id);

@@ -53,7 +53,8 @@ impl StoreDriver {
         let options = Options { scroll_max_bytes, file_max_bytes: scroll_max_bytes, ..defaults };
         let served = Arc::clone(&shards);
         let router = tokio::spawn(async move {
-            ranch_router::serve(listener, served, options, std::future::pending()).await.unwrap();
+            let (control, never) = (ranch_control::start, std::future::pending());
+            ranch_router::serve(listener, served, options, control, never).await.unwrap();
         });
         Self { environment: environment(), shards, addr, client: Client::new(addr, None), router }
     }

@@ -7,11 +7,11 @@ use ranch_api::keys::{
     AdminKey, AdminKeys, AdminRole, Key, NewAdminKey, NewKey, Revoked, RevokedAdminKey,
 };
 use ranch_proto::schema::Role;
+use ranch_router::toolkit::describe::{Description, Parameter, STRING, argument, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
-use crate::describe::{Description, Parameter, STRING, argument, json};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::{input, keys};
-use crate::http::response::{self, Response};
+use crate::admin::tenants::{input, keys};
 
 pub fn list(call: &Call<'_>) -> Response {
     let keys =

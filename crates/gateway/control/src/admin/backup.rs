@@ -1,6 +1,7 @@
 //! The endpoints behind `ranch backup`: exports of shards, piece by piece, and the records of
 //! tenants and keys. The client requests bytes only for chunks that it does not have.
 
+mod export;
 pub(crate) mod last;
 pub(crate) mod records;
 pub(crate) mod schedules;
@@ -21,16 +22,15 @@ use ranch_proto::directory::TenantKind;
 use ranch_proto::schema::export_reply::Content;
 use ranch_proto::schema::{self, ExportBase, ExportReply, ExportRequest, TenantRecord};
 use ranch_proto::{GroupId, NodeId, ShardError, hex};
-
-use crate::describe::{
+use ranch_router::toolkit::describe::{
     BINARY, BINARY_BODY, Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json,
     query, reply,
 };
-use crate::forwarding::request::params::path_argument;
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::http::date;
-use crate::http::response::{self, Response};
-use crate::notes::source::PARTS_IN_FLIGHT_MAX;
+use ranch_router::toolkit::params::path_argument;
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, ForwardError, PARTS_IN_FLIGHT_MAX, date};
+
+use crate::error::AdminError;
 
 /// Content type of chunks and records.
 const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
@@ -107,10 +107,10 @@ pub async fn open(call: &Call<'_>) -> Result<Response, ApiError> {
         ApiError::BadParameter { field: "shard", expected: "the number of a shard" };
     let shard: u32 = call.query.get("shard").and_then(|text| text.parse().ok()).ok_or(NOT_ONE)?;
     if !call.app.directory().read().shards.contains_key(&GroupId(shard)) {
-        return Err(ApiError::NoShard { shard });
+        return Err(AdminError::NoShard { shard }.into());
     }
     let slices = call.query.flag("slices")?;
-    let (node, opened) = call.app.forward.open_export(GroupId(shard), slices).await?;
+    let (node, opened) = export::open(call.app, GroupId(shard), slices).await?;
     let ExportReply { export: copy, applied, stored_bytes, slices, .. } = opened;
     let name = ExportName { shard: GroupId(shard), node, copy }.name();
     let export = ShardExport { name, shard, node: node.0, applied, stored_bytes, slices };

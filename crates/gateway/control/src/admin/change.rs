@@ -4,16 +4,11 @@
 //! endpoint therefore makes at most one change with that key. Its own checks may fail only because
 //! the first attempt has succeeded, so it passes their outcome on as part of the [`Change`].
 
-use http::Uri;
 use ranch_proto::api_key::Secret;
-use ranch_proto::retry_key::RetryKey;
 use ranch_proto::schema::{MetaCommand, MetaResult, MetaStatus, meta_command::Action};
 use ranch_proto::{Directory, RequestId};
-
-use crate::forwarding::auth;
-use crate::forwarding::auth::audit::{self, Details};
-use crate::forwarding::forward::DIRECTORY_TIMEOUT;
-use crate::forwarding::{ApiError, Call};
+use ranch_router::toolkit::audit::{self, Details};
+use ranch_router::toolkit::{ApiError, Call, DIRECTORY_TIMEOUT};
 
 pub struct Change<'a> {
     /// The action, or why the cluster's present state forbids it.
@@ -44,22 +39,6 @@ impl From<Action> for Change<'_> {
     fn from(action: Action) -> Self {
         Ok(action).into()
     }
-}
-
-/// Identifies a request across its retries, if it has an idempotency key that the cluster honours.
-pub fn retry_key(call: &Call<'_>, uri: &Uri, body: &[u8]) -> Result<Option<RetryKey>, ApiError> {
-    let directory = call.app.directory().read();
-    // An old cluster accepts some changes, such as a drain. Its nodes may not know these fields.
-    if call.method.is_safe() || directory.awaits_upgrade() {
-        return Ok(None);
-    }
-    let Some(idempotency_key) = call.idempotency_key()? else { return Ok(None) };
-    let mut keys = auth::presented_keys(call.headers);
-    let admin_key = keys.find(|key| directory.find_key(key).is_some());
-    let request = [call.method.as_str(), uri.path(), uri.query().unwrap_or_default()];
-    let [method, path, query] = request.map(str::as_bytes);
-    let admin_key = admin_key.ok_or(ApiError::Unauthorized)?;
-    Ok(Some(RetryKey::new(admin_key, idempotency_key, &[method, path, query, body])))
 }
 
 /// Proposes a change, logs who requested it, and waits until this router's directory contains it,

@@ -10,10 +10,10 @@ pub(crate) mod tenant_move;
 use ranch_placement::{LayoutChange, Survey, forecast};
 use ranch_proto::schema::MetaStatus;
 use ranch_proto::{Directory, NodeId};
+use ranch_router::toolkit::describe::{FLAG, Parameter, query};
+use ranch_router::toolkit::{ApiError, Call, ForwardError};
 
-use crate::describe::{FLAG, Parameter, query};
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::front::admin::change::{Change, change_directory};
+use crate::admin::change::{Change, change_directory};
 
 const FORCE: Parameter = query("force", FLAG, "Proceed even if a node would lack disk space.");
 

@@ -10,18 +10,18 @@ use http::header::DATE;
 use http::{HeaderValue, StatusCode};
 use ranch_api::admin::{Backlog, Check, Cluster, Finding, Node, Severity};
 use ranch_proto::GroupId;
+use ranch_router::toolkit::auth::Identity;
+use ranch_router::toolkit::describe::{
+    Description, FLAG, Parameter, Reply, STRING, json, query, schema,
+};
+use ranch_router::toolkit::params::{self, Query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, App, date};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::node_subject;
-use crate::describe::{Description, schema};
-use crate::describe::{FLAG, Parameter, Reply, STRING, json, query};
-use crate::forwarding::auth::Identity;
-use crate::forwarding::request::params::{self, Query};
-use crate::forwarding::{ApiError, App};
-use crate::http::date;
-use crate::http::response::{self, Response};
 use crate::tenants_file::TenantsFile;
 
 /// Random characters that make a response fill a packet, even after compression.

@@ -15,14 +15,17 @@ use ranch_proto::schema::{
     DrainNode, MetaStatus, NodeRecord, Record, meta_command::Action, record,
 };
 use ranch_proto::{GroupId, NodeId};
+use ranch_router::toolkit::describe::{
+    Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json, query,
+};
+use ranch_router::toolkit::params::path_argument;
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, ForwardError};
 use serde::Deserialize;
 
-use crate::describe::{Description, FLAG, NUMBER, Parameter, Reply, STRING, argument, json, query};
-use crate::forwarding::request::params::path_argument;
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::front::admin::change::{Change, change_directory};
-use crate::front::admin::tenants::{audit, input};
-use crate::http::response::{self, Response};
+use crate::admin::change::{Change, change_directory};
+use crate::admin::tenants::{audit, input};
+use crate::error::AdminError;
 
 /// Maximum wait until a draining node leads no group.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -63,10 +66,11 @@ pub async fn drain(call: &Call<'_>, id: &str, draining: bool) -> Result<Response
 /// if the node has left meanwhile.
 pub async fn remove(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let node = match propose_for_node(call, Action::RemoveNode, "remove node", id).await {
-        Err(ApiError::NoNode { node }) => {
-            find_removed(call, &node).ok_or(ApiError::NoNode { node })?
-        }
-        proposed => proposed?,
+        Ok(node) => node,
+        Err(error) => match error.part() {
+            Some(AdminError::NoNode { node }) => find_removed(call, node).ok_or(error)?,
+            _ => return Err(error),
+        },
     };
     Ok(response::json(StatusCode::ACCEPTED, &node_response(call, node)))
 }
@@ -107,7 +111,7 @@ pub async fn transfer(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Respons
     let not_one = ApiError::BadParameter { field: "shard", expected: "the number of a shard" };
     let shard: u32 = id.parse().map_err(|_| not_one)?;
     if !call.app.directory().read().shards.contains_key(&GroupId(shard)) {
-        return Err(ApiError::NoShard { shard });
+        return Err(AdminError::NoShard { shard }.into());
     }
     let target: TransferRequest = input::json(body)?;
     let named = match (call.query.get("to"), target.to) {
@@ -132,7 +136,7 @@ fn find_node(call: &Call<'_>, id: &str) -> Result<NodeId, ApiError> {
     let nodes = directory.nodes.values();
     let mut found = nodes.filter(|node| node.name == id || node.id.to_string() == id);
     let node = found.next().map(|node| NodeId(node.id));
-    node.ok_or_else(|| ApiError::NoNode { node: id.to_owned() })
+    node.ok_or_else(|| AdminError::NoNode { node: id.to_owned() }.into())
 }
 
 /// Proposes a change of a node to the meta group, and logs who requested it.
@@ -148,7 +152,7 @@ async fn propose_for_node(
     let change = Change::from(found.map(|id| action(id.0))).forced(call.query.flag("force")?);
     let proposed = propose(call, change, audit_name, &node).await;
     match proposed.map_err(|error| match error {
-        ApiError::NotFound => ApiError::NoNode { node },
+        ApiError::NotFound => AdminError::NoNode { node }.into(),
         error => error,
     })? {
         record::Entity::Node(node) => Ok(node),

@@ -7,15 +7,12 @@ pub(super) mod tenants;
 use http::header::HeaderValue;
 use ranch_api::admin::{Check, Cluster, Healing, Tolerance};
 use ranch_proto::schema::{GroupStatus, MetricFamily};
+use ranch_router::toolkit::describe::{Description, STRING, reply};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{Call, Page, date, tenant_loads};
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::{backup, node_statuses};
-use crate::describe::{Description, STRING, reply};
-use crate::forwarding::Call;
-use crate::forwarding::accounting::tenant_loads;
-use crate::http::date;
-use crate::http::response::{self, Response};
-use crate::metrics::text::Page;
 
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

@@ -7,12 +7,12 @@ use ranch_api::admin::{NotificationSettings, NotificationStatus};
 use ranch_proto::RequestId;
 use ranch_proto::schema::{MetaCommand, SetSecret, meta_command::Action};
 use ranch_proto::secret_setting::{NOTIFICATIONS, NOTIFICATIONS_OFF};
+use ranch_router::toolkit::describe::{Description, Reply, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::secrets;
-use crate::describe::{Description, Reply, json};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::audit;
-use crate::http::response::{self, Response};
+use crate::admin::tenants::audit;
 use crate::notifications::known_ledger;
 use crate::notifications::notifier::Message;
 use crate::notifications::settings::Settings;

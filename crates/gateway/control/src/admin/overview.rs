@@ -7,14 +7,14 @@ use std::sync::LazyLock;
 use http::StatusCode;
 use ranch_api::admin::Cluster;
 use ranch_proto::schema::{Metric, MetricFamily, NodeStatusReply};
+use ranch_router::toolkit::Call;
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::cluster::monitor::Monitor;
 use crate::cluster::node_statuses;
-use crate::describe::{Description, json};
-use crate::forwarding::Call;
-use crate::http::response::{self, Response};
 
 /// Lets clients distinguish the counters of several routers behind one address, and detect a
 /// restart.

@@ -6,12 +6,14 @@ use ranch_api::admin::{SecretChange, SecretRevision, SecretValue};
 use ranch_proto::join_secret;
 use ranch_proto::schema::{SetSecret, meta_command::Action, record::Entity};
 use ranch_proto::secret_setting::{HTTPS_CA_SETTING, is_valid_name};
+use ranch_router::toolkit::describe::{
+    Description, FLAG, Parameter, STRING, argument, json, query,
+};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::lifecycle::propose;
-use crate::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::audit;
-use crate::http::response::{self, Response};
+use crate::admin::tenants::audit;
 
 pub async fn show(call: &Call<'_>, name: &str) -> Result<Response, ApiError> {
     check_name(name)?;

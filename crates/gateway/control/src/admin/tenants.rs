@@ -18,14 +18,15 @@ pub(crate) mod usage;
 use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{MetaResult, MetaStatus, Record, TenantRecord, record};
 use ranch_proto::versions::Feature;
+use ranch_router::toolkit::audit::{self, Details};
+use ranch_router::toolkit::describe::{Parameter, STRING, argument};
+use ranch_router::toolkit::{ApiError, Call, ForwardError};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::describe::{Parameter, STRING, argument};
-use crate::forwarding::auth::audit::{self, Details};
-use crate::forwarding::tenant_records::check_zone;
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::front::admin::change::{Change, change_directory};
+use crate::admin::change::{Change, change_directory};
+use crate::error::AdminError;
+use crate::tenant_records::check_zone;
 
 pub const TENANT_ID: Parameter = argument("id", STRING, "The tenant's id.");
 
@@ -42,7 +43,7 @@ pub(crate) async fn propose(
 fn record_of(result: MetaResult, id: &str) -> Result<Record, ApiError> {
     match result.status() {
         MetaStatus::MetaOk => result.record.ok_or(ApiError::InvalidReply),
-        MetaStatus::MetaExists => Err(ApiError::Exists { reason: result.reason }),
+        MetaStatus::MetaExists => Err(AdminError::Exists { reason: result.reason }.into()),
         MetaStatus::MetaNotFound => Err(ApiError::NoTenant { tenant: id.to_owned() }),
         MetaStatus::MetaInvalid => Err(ApiError::Refused { reason: result.reason }),
         MetaStatus::MetaNotBootstrapped => Err(ForwardError::Unavailable.into()),

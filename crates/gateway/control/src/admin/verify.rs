@@ -12,11 +12,11 @@ use http::StatusCode;
 use ranch_api::admin::{Verdict, VerifiedReplica, VerifiedShard, VerifyResponse};
 use ranch_proto::schema::{ReplicaHash, VerifyResult, verify_result};
 use ranch_proto::{GroupId, ReplicaId, hex};
+use ranch_router::toolkit::describe::{Description, NUMBER, Parameter, json, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, date};
 
-use crate::describe::{Description, NUMBER, Parameter, json, query};
-use crate::forwarding::{ApiError, Call};
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::cluster::monitor::Monitor;
 
 /// Default and maximum wait, in seconds.
 const WAIT_S: u64 = 30;
@@ -26,13 +26,13 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Time within which a request without an id counts as a repetition.
 const REPEAT_MAX: Duration = Duration::from_mins(1);
 
-pub async fn respond(call: &Call<'_>) -> Result<Response, ApiError> {
+pub async fn respond(call: &Call<'_>, monitor: &Monitor) -> Result<Response, ApiError> {
     let named: Option<u64> = call.query.number("id")?;
     let wait_s = call.query.number("wait_s")?.unwrap_or(WAIT_S);
     if wait_s > WAIT_S_MAX {
         return Err(ApiError::BadParameter { field: "wait_s", expected: "0 to 600" });
     }
-    let unnamed = &call.app.unnamed_comparison;
+    let unnamed = &monitor.unnamed_comparison;
     let last = unnamed.lock().take_if(|(id, _)| named.is_none_or(|named| named == *id));
     let repeated = last.filter(|(_, at)| at.elapsed() < REPEAT_MAX).map(|(id, _)| id);
     let id = named.or(repeated).unwrap_or_else(|| fastrand::u64(1..1 << 53));

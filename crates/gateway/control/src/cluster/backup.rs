@@ -7,9 +7,9 @@ use ranch_platform::plural::counted;
 use ranch_proto::Directory;
 use ranch_proto::schema::{MetricFamily, RepositoryRecord, TenantRecord};
 use ranch_proto::secret_setting::SCHEDULE_PREFIX;
+use ranch_router::toolkit::date;
 
 use super::roughly;
-use crate::http::date;
 
 /// Age at which a backup is overdue, in hours. A daily backup may be half a day late.
 const OVERDUE_H: u64 = 36;
@@ -178,8 +178,9 @@ pub fn metrics(last: &LastBackup) -> [MetricFamily; 3] {
 mod tests {
     use ranch_proto::schema::BackupRecord;
 
+    use ranch_router::toolkit::Page;
+
     use super::*;
-    use crate::metrics::text::Page;
 
     fn last_of(backup: Option<BackupRecord>) -> LastBackup {
         let mut directory = Directory::default();

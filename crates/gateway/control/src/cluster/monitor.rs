@@ -1,4 +1,4 @@
-//! The status of the cluster together with the problems of this router.
+//! The control plane's state, and the cluster's status together with this router's own problems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,12 +7,13 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::Mutex;
 use ranch_api::admin::{Check, Cluster};
 use ranch_proto::GroupId;
+use ranch_router::toolkit::App;
 
 use super::shared_query::SharedQuery;
 use super::{clocks, gather};
-use crate::forwarding::App;
 use crate::tenants_file::TenantsFile;
 
+/// What the control plane keeps between requests.
 pub struct Monitor {
     /// The tenants file that this router follows.
     pub tenants_file: Option<TenantsFile>,
@@ -26,6 +27,8 @@ pub struct Monitor {
     pub balancer_asked: Mutex<Option<tokio::time::Instant>>,
     /// Whether this router has announced that it stops.
     pub is_stopping: AtomicBool,
+    /// The id of a running comparison that was polled without it, and the last reply's time.
+    pub unnamed_comparison: Mutex<Option<(u64, std::time::Instant)>>,
     query: SharedQuery<Cluster>,
     probes: Mutex<BTreeMap<GroupId, Arc<SharedQuery<bool>>>>,
 }
@@ -39,6 +42,7 @@ impl Monitor {
             pod_was_ready: AtomicBool::default(),
             balancer_asked: Mutex::default(),
             is_stopping: AtomicBool::default(),
+            unnamed_comparison: Mutex::default(),
             query: SharedQuery::default(),
             probes: Mutex::default(),
         }

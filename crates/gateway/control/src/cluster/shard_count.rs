@@ -2,9 +2,9 @@
 
 use ranch_placement::{adds_shards, available_nodes};
 use ranch_proto::Directory;
+use ranch_router::toolkit::date;
 
 use super::{StatusReplies, tenant_moves};
-use crate::http::date;
 
 /// Time for which added shards are announced, in milliseconds.
 const ANNOUNCED_MS: u64 = 7 * 86_400_000;

@@ -6,9 +6,9 @@ use ranch_api::admin::{Check, Cluster, Node, Router, Versions};
 use ranch_proto::schema::{NodeRecord, NodeStatusReply};
 use ranch_proto::versions::{SERVED_MIN, SupportedVersions};
 use ranch_proto::{Directory, NodeId};
+use ranch_router::toolkit::date;
 
 use super::{StatusReplies, listed};
-use crate::http::date;
 
 /// Identifies one run of a node's process.
 pub(super) fn boot_id(reply: &NodeStatusReply) -> String {
@@ -24,7 +24,7 @@ pub(super) fn routers(replies: &StatusReplies) -> Vec<Router> {
     routers.into_iter().map(Router::from).collect()
 }
 
-/// The [ids](crate::options::RouterIdentity::id) of the routers that can send notifications.
+/// The [ids](ranch_router::RouterIdentity::id) of the routers that can send notifications.
 pub(super) fn router_ids(replies: &StatusReplies) -> BTreeSet<u64> {
     let mut ids = BTreeSet::new();
     for reply in replies.values().flatten() {

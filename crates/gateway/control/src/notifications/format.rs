@@ -5,11 +5,11 @@
 use ranch_api::admin::WebhookFormat;
 use ranch_http_client::Call;
 use ranch_platform::plural::counted_as;
+use ranch_router::toolkit::truncate;
 use serde_json::json;
 
 use super::ledger::Key;
 use super::notifier::{Event, Message};
-use crate::truncate::truncate;
 
 /// Maximum size of a text, in bytes. Discord rejects more than 2,000 characters, and ntfy turns
 /// more than 4,096 bytes into an attachment.

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use http::Method;
 use ranch_api::admin::{HOLD_S_DEFAULT, HOLD_S_MAX, NotificationSettings, WebhookFormat};
+use ranch_router::toolkit::{ApiError, App};
 
 use super::format::{Origin, render};
 use super::notifier::Message;
 use super::webhook::{Webhook, WebhookError};
-use crate::forwarding::{ApiError, App};
 
 pub struct Settings {
     pub webhook: Webhook,

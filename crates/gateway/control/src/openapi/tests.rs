@@ -1,15 +1,15 @@
 //! The descriptions agree with their routes, and the document is valid.
 
 use super::*;
-use crate::routes::table::ROUTES;
+use crate::routes;
 
 fn all_operations() -> impl Iterator<Item = Operation<'static>> {
-    ROUTES.iter().flat_map(operations)
+    routes::all().flat_map(operations)
 }
 
 #[test]
 fn only_mcp_and_oauth_are_unlisted() {
-    for route in ROUTES {
+    for route in routes::all() {
         let has_protocol = matches!(route.audience, Audience::Agents | Audience::Oauth(_));
         for endpoint in route.endpoints {
             assert_eq!(endpoint.description.is_listed(), !has_protocol, "{}", route.path);
@@ -60,7 +60,7 @@ fn schemas_of_json_are_derived_and_complete() {
 
 #[test]
 fn the_document_is_openapi_3_1() {
-    let document = serde_json::json!(document(ROUTES));
+    let document = serde_json::json!(document(routes::all()));
     assert_eq!(document["openapi"], "3.1.0");
     assert!(document["paths"]["/api/v2/select"]["get"]["responses"]["200"].is_object());
     assert_eq!(document["paths"]["/health"]["get"]["security"], serde_json::json!([{}]));
@@ -68,7 +68,7 @@ fn the_document_is_openapi_3_1() {
 
 #[test]
 fn transfers_describe_their_hash() {
-    let document = serde_json::json!(document(ROUTES));
+    let document = serde_json::json!(document(routes::all()));
     for (method, path, has_hash) in [
         ("put", "write/{c}", true),
         ("post", "batch", true),

@@ -1,20 +1,25 @@
-//! Paths lead to their routes, and the table has no row that the dispatcher would misread.
+//! Paths lead to their routes, and no table has a row that the dispatcher would misread.
 
 use std::collections::BTreeSet;
 
-use super::handler::Handler;
-use super::index::{ARGUMENTS_MAX, Index};
-use super::table::{ROUTES, UNKNOWN};
-use super::*;
+use http::Method;
+use ranch_proto::schema::CallMethod;
+use ranch_router::routes::handler::Handler;
+use ranch_router::routes::index::{ARGUMENTS_MAX, Index};
+use ranch_router::routes::table::UNKNOWN;
+use ranch_router::routes::{Audience, Compression, Effect, Endpoint, Memory, Preconditions, Route};
+use ranch_router::toolkit::{ApiError, RouteLabel};
+
+use super::all;
 
 fn endpoints() -> impl Iterator<Item = (&'static Route, &'static Endpoint)> {
-    ROUTES.iter().flat_map(|route| route.endpoints.iter().map(move |endpoint| (route, endpoint)))
+    all().flat_map(|route| route.endpoints.iter().map(move |endpoint| (route, endpoint)))
 }
 
 #[test]
 fn every_route_is_reachable_with_its_arguments() {
-    let index = Index::new(ROUTES);
-    for route in ROUTES {
+    let index = Index::new(all());
+    for route in all() {
         let mut given = Vec::new();
         let segments = route.path.split('/').map(|segment| {
             let Some(name) = segment.strip_prefix('{') else { return segment };
@@ -31,7 +36,7 @@ fn every_route_is_reachable_with_its_arguments() {
 
 #[test]
 fn literals_precede_arguments_in_any_order_of_the_table() {
-    for index in [Index::new(ROUTES), Index::new(ROUTES.iter().rev())] {
+    for index in [Index::new(all()), Index::new(all().rev())] {
         for (path, pattern, arguments) in [
             ("delete", "delete", ["", ""]),
             ("delete/a/b", "delete/{*c}", ["a/b", ""]),
@@ -57,14 +62,14 @@ fn literals_precede_arguments_in_any_order_of_the_table() {
 
 #[test]
 fn only_the_reserved_tenant_id_collides_with_a_route() {
-    let below = ROUTES.iter().filter_map(|route| route.path.split_once("/tenants/"));
+    let below = all().filter_map(|route| route.path.split_once("/tenants/"));
     let literals = below.map(|(_, rest)| rest).filter(|rest| !rest.starts_with('{'));
     assert_eq!(literals.collect::<Vec<_>>(), [ranch_proto::ids::RESERVED_TENANT_ID]);
 }
 
 #[test]
 fn an_unknown_path_has_the_label_of_its_verb() {
-    let (index, other) = (Index::new(ROUTES), UNKNOWN.label);
+    let (index, other) = (Index::new(all()), UNKNOWN.label);
     for (path, label) in [
         ("/api/v2/select/", RouteLabel::Call(CallMethod::Select)),
         ("/api/v2/history", RouteLabel::Call(CallMethod::History)),
@@ -94,7 +99,7 @@ fn an_unknown_path_has_the_label_of_its_verb() {
 
 #[test]
 fn another_method_gets_the_allowed_ones() {
-    let index = Index::new(ROUTES);
+    let index = Index::new(all());
     let refusal = |path| index.find(path).route.endpoint(&Method::TRACE).err();
     for (path, allowed) in [
         ("/api/v2/insert", "GET, POST"),
@@ -139,7 +144,7 @@ fn handlers_suit_their_audience() {
 fn keyless_and_local_routes_need_no_reservation_or_compression() {
     let is_short =
         |route: &&Route| !route.audience.needs_key() || route.audience == Audience::Local;
-    for route in ROUTES.iter().filter(is_short) {
+    for route in all().filter(is_short) {
         let columns = (route.memory, route.compression, route.preconditions);
         let expected = (Memory::Zero, Compression::Never, Preconditions::Rejected);
         assert_eq!(columns, expected, "{}", route.path);

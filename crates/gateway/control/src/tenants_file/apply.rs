@@ -7,12 +7,12 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use ranch_api::tenants_file::FileContents;
 use ranch_proto::schema::{FileEntries, FileEntry, MetaCommand, MetaStatus, meta_command::Action};
 use ranch_proto::{Directory, RequestId, Shards};
+use ranch_router::toolkit::Forward;
+use ranch_router::toolkit::audit::{self, Details};
 
 use super::edits::Edits;
 use super::plan::{Change, Kind, Plan, plan};
 use super::{Summary, TenantsFileError};
-use crate::forwarding::auth::audit::{self, Details};
-use crate::forwarding::forward::Forward;
 
 /// Maximum changes in flight. The meta group's leader packs them into few log entries.
 const IN_FLIGHT_MAX: usize = 64;

@@ -13,12 +13,12 @@ use ranch_proto::schema::{
     KeyRecord, PatchTenant, PutTenant, RemoveKey, Role, TenantRecord, meta_command::Action,
 };
 use ranch_proto::versions::Feature;
+use ranch_router::toolkit::{date, key_record};
 
 use super::TenantsFileError;
 use super::edits::{Edit, Edits, Listing};
 use super::refusals::is_unknown;
-use crate::forwarding::tenant_records::{check_zone, key_record};
-use crate::http::date;
+use crate::tenant_records::check_zone;
 
 /// With at least this many tenants, disabling most of them needs a confirmation.
 const MANY: usize = 4;

@@ -15,12 +15,12 @@ use ranch_api::tenants_file::{
 use ranch_proto::ids::RESERVED_TENANT_ID;
 use ranch_proto::schema::revocation::Cause;
 use ranch_proto::{Directory, Shards};
+use ranch_router::toolkit::Forward;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use super::edits::{Edit, Edits, States};
-use crate::forwarding::forward::Forward;
-use crate::forwarding::tenant_records::{QuotaRisk, check_quota};
+use crate::tenant_records::{QuotaRisk, check_quota};
 
 /// Maximum concurrent checks of quotas.
 const IN_FLIGHT_MAX: usize = 64;

@@ -17,7 +17,7 @@ use ranch_proto::versions::Feature;
 use serde_json::{Map, Value, json};
 
 use super::edits::is_newly_restored;
-use crate::forwarding::tenant_records::data_dir;
+use crate::tenant_records::data_dir;
 
 /// Generations of the tenants when a file and the directory last agreed.
 pub(super) type Generations = HashMap<String, u64>;

@@ -14,6 +14,7 @@ use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{FileEntry, FileState, TenantRecord};
 use ranch_proto::{Directory, Shards, hex};
+use ranch_router::toolkit::Forward;
 
 use super::apply::{apply, execute_all, record};
 use super::edits::{
@@ -25,7 +26,6 @@ use super::refusals::{self, Waiting};
 use super::render::{Generations, render};
 use super::sidecar::{LockedSidecar, Sidecar, digest, hidden_sibling};
 use super::{Summary, TenantsFileError};
-use crate::forwarding::forward::Forward;
 
 /// Maximum wait for the cluster to be bootstrapped, and for its directory.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_mins(1);

@@ -15,6 +15,7 @@ use crate::forwarding::{ApiError, Call, Caller, ForwardError};
 use crate::http::date;
 use crate::notes::Notes;
 use crate::notes::change_feeds::{Cursor, SharedChange};
+use crate::notes::error::ChangesGone;
 use crate::notes::watcher::{self, Waited, Watcher};
 use crate::notes::{authors, history};
 
@@ -122,7 +123,7 @@ pub async fn recent_changes(
         None => latest(call, caller, list).await,
     };
     outcome.map_err(|error| match error {
-        ApiError::ChangesGone { .. } => ToolError::ChangesGone,
+        error if error.part::<ChangesGone>().is_some() => ToolError::ChangesGone,
         // The directory may still be catching up. A retry gets a confirmed answer.
         ApiError::TenantDisabled => ApiError::from(ForwardError::Unavailable).into(),
         error => error.into(),
@@ -193,7 +194,7 @@ async fn latest(
             // The shard does not have all of these deletions any more.
             deletions_after = page.revision;
         } else if page.too_old {
-            return Err(ApiError::ChangesGone { revision: page.revision });
+            return Err(ChangesGone { revision: page.revision }.into());
         } else if page.complete_to >= end {
             found.extend(page.changes.into_iter().rev());
             end = page.omitted_until;

@@ -15,6 +15,7 @@ use crate::forwarding::auth::{self, Caller};
 use crate::forwarding::request::hash::hash;
 use crate::forwarding::{ApiError, Call, ForwardError};
 use crate::http::SMALL_BYTES;
+use crate::notes::error::MergeConflict;
 use crate::notes::expiry::{self, Lifetime};
 use crate::notes::history;
 use crate::notes::merge::{self, Written};
@@ -374,7 +375,10 @@ async fn respond(
             let written = serde_json::to_string(&written).unwrap_or_default();
             return Ok(CallToolResult::success(vec![ContentBlock::text(written)]));
         }
-        Err(error @ (ApiError::Changed { .. } | ApiError::MergeConflict { .. })) => {
+        Err(error)
+            if matches!(error, ApiError::Changed { .. })
+                || error.part::<MergeConflict>().is_some() =>
+        {
             call.app.metrics.error(error.kind());
         }
         Err(error) => return Err(error.into()),

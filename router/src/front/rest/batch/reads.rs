@@ -7,6 +7,7 @@ use prost::Message as _;
 use ranch_platform::shares::Share;
 use ranch_proto::schema::{GetScroll, Scroll};
 
+use super::error::BatchError;
 use crate::forwarding::{ApiError, ForwardError};
 use crate::notes::source::Source;
 
@@ -46,7 +47,7 @@ pub async fn read(
         }
         let bytes = scrolls.iter().flatten().map(|scroll| scroll.length).sum::<u64>();
         if bytes > READ_MAX {
-            return Err(ApiError::BatchReadsTooMuch { limit: READ_MAX });
+            return Err(BatchError::BatchReadsTooMuch { limit: READ_MAX }.into());
         }
         if bytes > REPLY_BYTES.into() {
             source.budget().grow(share, held + bytes, held + bytes).await?;

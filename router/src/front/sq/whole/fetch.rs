@@ -14,6 +14,7 @@ use crate::forwarding::request::body::{self, BodyLimit};
 use crate::forwarding::response::output::Output;
 use crate::forwarding::response::streamed;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
+use crate::front::sq::error::SqError;
 use crate::http::body::Incoming;
 use crate::http::response::{self, JSON, Response};
 use crate::notes::source::Source;
@@ -104,7 +105,7 @@ fn requested(scroll: KnownScroll) -> Result<RequestedScroll, ApiError> {
 }
 
 fn nothing() -> ApiError {
-    ApiError::BadQuery { reason: "fetch needs the coordinate of a scroll".to_owned() }
+    SqError::BadQuery { reason: "fetch needs the coordinate of a scroll".to_owned() }.into()
 }
 
 fn single(call: &Call<'_>) -> Option<KnownScroll> {

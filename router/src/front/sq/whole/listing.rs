@@ -10,6 +10,7 @@ use ranch_proto::Coordinate;
 
 use crate::forwarding::request::body::{self, BodyLimit};
 use crate::forwarding::{ApiError, Call, Caller};
+use crate::front::sq::error::SqError;
 use crate::http::SMALL_BYTES;
 use crate::http::body::Incoming;
 
@@ -82,7 +83,7 @@ impl Listing {
                 && !checksum.is_empty()
             {
                 if scrolls.len() == ENTRIES_MAX {
-                    return Err(ApiError::ListTooLong { limit: ENTRIES_MAX });
+                    return Err(SqError::ListTooLong { limit: ENTRIES_MAX }.into());
                 }
                 let checksum = checksum_of(checksum).map(u128::to_be_bytes);
                 scrolls.push(ListEntry { coordinate, checksum });

@@ -13,6 +13,7 @@ use crate::forwarding::request::body::BodyLimit;
 use crate::forwarding::request::params::Query;
 use crate::forwarding::response::streamed::{self, Streamed};
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
+use crate::front::sq::error::SqError;
 use crate::front::sq::whole::fetch::{BYTES_AT_ONCE, SCROLLS_AT_ONCE, address};
 use crate::front::sq::whole::listing;
 use crate::http::body::Incoming;
@@ -109,7 +110,7 @@ fn set(text: &str) -> Result<Vec<Coordinate>, ApiError> {
         named += usize::from(!coordinate.is_numeric());
         if named > NAMED_MAX || set.len() == SET_MAX {
             let limit = if named > NAMED_MAX { NAMED_MAX } else { SET_MAX };
-            return Err(ApiError::ListTooLong { limit });
+            return Err(SqError::ListTooLong { limit }.into());
         }
         set.push(coordinate);
         Ok(())
@@ -137,7 +138,7 @@ fn set(text: &str) -> Result<Vec<Coordinate>, ApiError> {
 }
 
 fn bad(reason: String) -> ApiError {
-    ApiError::BadQuery { reason }
+    SqError::BadQuery { reason }.into()
 }
 
 /// Quotes client input, truncated and on one line.

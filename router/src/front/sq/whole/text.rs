@@ -12,6 +12,7 @@ use ranch_proto::phext::delimiters_between;
 use ranch_proto::schema::{CountScrolls, ListPhexts, ScanScrolls, Scroll};
 
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
+use crate::front::sq::error::SqError;
 use crate::http::response::{self, BodyError, Response, TEXT};
 use crate::notes::pages::Page;
 use crate::notes::phext_text::{encode, numeric};
@@ -61,7 +62,7 @@ pub(super) fn mark_omitted(response: &mut Response, omitted: u64) {
 /// Checks the size of a phext's text and opens it.
 ///
 /// # Errors
-/// [`ApiError::ExportTooLarge`] above the limit.
+/// [`SqError::ExportTooLarge`] above the limit.
 pub async fn open(call: &Call<'_>, caller: &Caller, phext: String) -> Result<Text, ApiError> {
     let source = Source::as_of(call, caller).await?;
     // Counted first, so that scrolls written meanwhile do not count as omitted.
@@ -124,7 +125,7 @@ impl Size {
         self.bytes += delimiters_between(self.at, coordinate) + length;
         self.at = coordinate;
         if self.bytes > self.limit {
-            return Err(ApiError::ExportTooLarge { limit: self.limit });
+            return Err(SqError::ExportTooLarge { limit: self.limit }.into());
         }
         Ok(())
     }

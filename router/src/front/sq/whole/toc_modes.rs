@@ -21,6 +21,7 @@ use serde_json::json;
 use super::measure::measure;
 use crate::forwarding::response::output::Output;
 use crate::forwarding::{ApiError, Call, Caller, ForwardError};
+use crate::front::sq::error::SqError;
 use crate::http::response::{self, JSON, Response};
 use crate::notes::pages::{self, Pages};
 use crate::notes::scroll_counts;
@@ -153,7 +154,7 @@ async fn counts(
     let counts = scroll_counts::count(&source, request, CHILDREN_MAX).await?;
     if counts.next.is_some() {
         let reason = format!("there are more than {CHILDREN_MAX} children; name more components");
-        return Err(ApiError::BadQuery { reason });
+        return Err(SqError::BadQuery { reason }.into());
     }
     let numeric = counts.list.into_iter().filter_map(|count| {
         match Coordinate::from_key(&count.last).map(|last| last.numeric()) {

@@ -249,7 +249,8 @@ impl Memory {
         let (sender, dropped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
             let stopped = async { dropped.await.unwrap_or_default() };
-            ranch_router::serve(listener, shards, options, stopped).await.unwrap();
+            let control = ranch_control::start;
+            ranch_router::serve(listener, shards, options, control, stopped).await.unwrap();
         });
         self.router = Some((sender, task));
         addr

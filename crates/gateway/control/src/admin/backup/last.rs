@@ -4,14 +4,13 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{self, BackupTrigger, LastBackup};
 use ranch_proto::schema::{BackupResult, meta_command::Action};
+use ranch_router::toolkit::describe::{Description, json, reply};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, date};
 
 use super::schedules::check_name;
+use crate::admin::tenants::{input, propose};
 use crate::cluster::backup;
-use crate::describe::{Description, json, reply};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::{input, propose};
-use crate::http::date;
-use crate::http::response::{self, Response};
 
 /// Stores the result of a run in the meta group.
 pub async fn report(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {

@@ -10,13 +10,13 @@ use ranch_proto::schema::{
     BackupRecord, Record, RecordPiece, RecordPieces, RepositoryRecord, TenantRecord, record::Entity,
 };
 use ranch_proto::{Directory, hex};
+use ranch_router::toolkit::describe::{NUMBER, Parameter, STRING, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::BYTES;
+use crate::admin::tenants::audit;
 use crate::cluster::backup::missing_schedules;
-use crate::describe::{NUMBER, Parameter, STRING, query};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::audit;
-use crate::http::response::{self, Response};
 
 pub(super) const PARAMETERS: &[Parameter] = &[
     query("bytes", NUMBER, "Respond with `RecordPieces`, and include about this many bytes."),

@@ -4,12 +4,12 @@ use http::StatusCode;
 use ranch_api::admin::BackupClaim;
 use ranch_proto::schema::change_repository::Change;
 use ranch_proto::schema::{ChangeRepository, Record, meta_command::Action, record::Entity};
+use ranch_router::toolkit::describe::{Description, NUMBER, Parameter, STRING, json, query, reply};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, date};
 
-use crate::describe::{Description, NUMBER, Parameter, STRING, json, query, reply};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::propose;
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::admin::tenants::propose;
+use crate::error::AdminError;
 
 /// Maximum bytes of a repository's or a machine's name.
 const NAME_BYTES_MAX: usize = 1024;
@@ -43,7 +43,7 @@ pub async fn claim(call: &Call<'_>) -> Result<Response, ApiError> {
                 claim = BackupClaim { granted: true, extra };
             }
             Ok(_) => return Err(ApiError::InvalidReply),
-            Err(ApiError::Exists { .. }) => {}
+            Err(error) if matches!(error.part(), Some(AdminError::Exists { .. })) => {}
             Err(error) => return Err(error),
         }
     }

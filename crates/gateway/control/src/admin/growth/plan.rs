@@ -11,13 +11,13 @@ use ranch_placement::{
 };
 use ranch_proto::schema::{Loads, ShardRecord};
 use ranch_proto::{Directory, GroupId, NodeId};
+use ranch_router::toolkit::Call;
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
 
 use super::node_name;
 use crate::cluster::catch_up::mib;
 use crate::cluster::tenant_moves;
-use crate::describe::{Description, json};
-use crate::forwarding::Call;
-use crate::http::response::{self, Response};
 
 /// Maximum number of moves to added shards, and to home zones, that a plan lists.
 const GROWTH_STEPS_MAX: usize = 100;

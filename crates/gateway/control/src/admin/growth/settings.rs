@@ -10,14 +10,14 @@ use ranch_placement::{
 use ranch_proto::child_key::ChildKeyError;
 use ranch_proto::schema::{ChangeCluster, NewShard, Sizing, meta_command::Action};
 use ranch_proto::{Directory, GroupId};
+use ranch_router::toolkit::date::now_ms;
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::{FORCE, check_space, propose};
+use crate::admin::tenants::input;
 use crate::cluster::tenant_moves;
-use crate::describe::{Description, json};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::input;
-use crate::http::date::now_ms;
-use crate::http::response::{self, Response};
 
 pub async fn change(call: &Call<'_>, body: &[u8]) -> Result<Response, ApiError> {
     let changes: ClusterChanges = input::json(body)?;

@@ -7,14 +7,14 @@ use ranch_api::admin::TenantMoveResponse;
 use ranch_placement::LayoutChange;
 use ranch_proto::GroupId;
 use ranch_proto::schema::{MoveReason, MoveTenant, TenantRecord, meta_command::Action};
+use ranch_router::toolkit::describe::{Description, NUMBER, Parameter, Reply, json, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, date};
 
 use super::{FORCE, check_space, propose};
+use crate::admin::tenants::TENANT_ID;
 use crate::cluster::tenant_moves;
-use crate::describe::{Description, NUMBER, Parameter, Reply, json, query};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::TENANT_ID;
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::error::AdminError;
 
 /// Maximum wait for the progress of a move.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ async fn start(call: &Call<'_>, tenant: &TenantRecord) -> Result<Action, ApiErro
     let is_new = {
         let directory = call.app.directory().read();
         if !directory.shards.contains_key(&GroupId(to)) {
-            return Err(ApiError::NoShard { shard: to });
+            return Err(AdminError::NoShard { shard: to }.into());
         }
         tenant.shard != to && !directory.tenant_moves.contains_key(&tenant.id)
     };

@@ -5,12 +5,12 @@ use ranch_api::admin::RevokedCertificate;
 use ranch_api::keys::Revoked;
 use ranch_net::tls::CertificateId;
 use ranch_proto::schema::meta_command::Action;
+use ranch_router::toolkit::describe::{Description, Parameter, STRING, argument, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::{FORCE, propose};
-use crate::describe::{Description, Parameter, STRING, argument, json};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::change::Change;
-use crate::http::response::{self, Response};
+use crate::admin::change::Change;
 
 pub async fn revoke(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     let expected = "the 32 hex digits that `ranch certs show` prints";

@@ -5,18 +5,19 @@ use bytes::Bytes;
 use http::StatusCode;
 use ranch_api::admin::{RecoverRequest, RecoverResponse};
 use ranch_proto::schema::RecoveryRequest;
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
-use crate::describe::{Description, json};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::{audit, input};
-use crate::http::response::{self, Response};
+use crate::admin::tenants::{audit, input};
+use crate::error::AdminError;
 
 pub async fn respond(call: &Call<'_>, body: &Bytes) -> Result<Response, ApiError> {
     let RecoverRequest { lost: names, dry_run } = input::json(body)?;
     let directory = call.app.directory();
     let find = |name: &String| {
         let id = directory.read().find_any_node(name);
-        id.map(|id| id.0).ok_or_else(|| ApiError::NoNode { node: name.clone() })
+        id.map(|id| id.0).ok_or_else(|| AdminError::NoNode { node: name.clone() })
     };
     let lost = names.iter().map(find).collect::<Result<_, _>>()?;
     if !dry_run {

@@ -7,14 +7,13 @@ use ranch_api::keys::Revoked;
 use ranch_platform::host;
 use ranch_proto::join_token;
 use ranch_proto::schema::{JoinToken, MetaStatus, meta_command::Action, record::Entity};
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, ForwardError, date};
 
 use super::propose;
-use crate::describe::{Description, json};
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::front::admin::change::{Change, change_directory};
-use crate::front::admin::tenants::input;
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::admin::change::{Change, change_directory};
+use crate::admin::tenants::input;
 
 /// Maximum lifetime of a token, in seconds.
 const LIFETIME_MAX_S: u64 = 30 * 86_400;

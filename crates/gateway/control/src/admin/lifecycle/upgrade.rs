@@ -3,11 +3,11 @@
 use http::StatusCode;
 use ranch_api::admin::FinishUpgradeResponse;
 use ranch_proto::schema::{RaiseVersion, meta_command::Action, record};
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::propose;
-use crate::describe::{Description, json};
-use crate::forwarding::{ApiError, Call};
-use crate::http::response::{self, Response};
 
 /// Raises the cluster version to the newest that all nodes are recorded to support. The meta group
 /// refuses this if a node is down or runs another version by now.

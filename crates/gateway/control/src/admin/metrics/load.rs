@@ -6,10 +6,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ranch_proto::schema::{LoadCounters, MetricFamily, TenantLoads};
+use ranch_router::toolkit::Page;
+use ranch_router::toolkit::tenant_loads::LoadSample;
 
 use super::tenants::OTHER;
-use crate::forwarding::accounting::tenant_loads::LoadSample;
-use crate::metrics::text::Page;
 
 /// Adds the metrics of at most `limit` tenants, and the sum of the others.
 pub fn add_to(page: &mut Page, sample: &LoadSample, limit: usize) {

@@ -10,10 +10,8 @@ use ranch_proto::GroupId;
 use ranch_proto::schema::{
     CallMethod, ListUsages, MethodCalls, MetricFamily, ReadRequest, Usage, read_reply, read_request,
 };
+use ranch_router::toolkit::{App, ForwardError, TenantLocation};
 use tokio::time::timeout;
-
-use crate::forwarding::App;
-use crate::forwarding::forward::{ForwardError, TenantLocation};
 
 pub(super) const OTHER: &str = "_other";
 /// Maximum wait for one page of a shard's usages. After it, its tenants are left out, and

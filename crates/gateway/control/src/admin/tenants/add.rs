@@ -8,19 +8,18 @@ use ranch_proto::ended_keys::KeySource;
 use ranch_proto::ids::{RESERVED_TENANT_ID, is_tenant_id};
 use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::{PutTenant, Role, TenantRecord, meta_command::Action};
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, date, exclusions};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{
     TenantStatus, check_home_zone, check_key_limits, input, keys, propose_for_tenant, status,
 };
-use crate::describe::{Description, json};
-use crate::forwarding::tenant_records::data_dir;
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::change::Change;
-use crate::http::date;
-use crate::http::response::{self, Response};
-use crate::notes::exclusions;
+use crate::admin::change::Change;
+use crate::error::AdminError;
+use crate::tenant_records::data_dir;
 
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -50,7 +49,7 @@ fn action(call: &Call<'_>, new: NewTenant, secret: &Secret) -> Result<Action, Ap
     let tenant = TenantRecord { embeddings_exclude: excluded, ..record_of(new)? };
     check_key_limits(call, &tenant)?;
     if call.app.tenant(&tenant.id).is_ok() {
-        return Err(ApiError::TenantTaken { tenant: tenant.id });
+        return Err(AdminError::TenantTaken { tenant: tenant.id }.into());
     }
     if tenant.id == RESERVED_TENANT_ID {
         let expected = "another id than add, which is part of this request's path";

@@ -35,16 +35,14 @@ use ranch_proto::phext::{DELIMITERS, delimiters_between};
 use ranch_proto::schema::get_version::At;
 use ranch_proto::schema::{PhextInfo, ScanScrolls, Scroll};
 use ranch_proto::sizes::SCROLL_MAX;
+use ranch_router::toolkit::describe::{BINARY, Description, NUMBER, json, query, reply};
+use ranch_router::toolkit::pages::{self, Pages};
+use ranch_router::toolkit::response::{self, BodyError, Response};
+use ranch_router::toolkit::{
+    ApiError, Call, ForwardError, PhextPages, REVISION, Source, phext_text,
+};
 
 use super::{State, TENANT_ID, purge, show, status};
-use crate::describe::{BINARY, Description, NUMBER, json, query, reply};
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::http::response::{self, BodyError, Response};
-use crate::notes::pages::{self, Pages};
-use crate::notes::phext_text;
-use crate::notes::phexts::PhextPages;
-use crate::notes::scrolls::REVISION;
-use crate::notes::source::Source;
 use line::Line;
 use writer::Writer;
 

@@ -9,6 +9,9 @@ use ranch_platform::plural::counted;
 use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::patch_tenant::Field;
 use ranch_proto::schema::{self, PatchTenant, TenantRecord, meta_command::Action};
+use ranch_router::toolkit::describe::{Description, FLAG, Parameter, json, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, exclusions};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -16,11 +19,8 @@ use super::input::{self, PatchField};
 use super::{
     State, TENANT_ID, check_home_zone, check_key_limits, propose_for_tenant, purge, show, status,
 };
-use crate::describe::{Description, FLAG, Parameter, json, query};
-use crate::forwarding::tenant_records::{QuotaRisk, check_quota};
-use crate::forwarding::{ApiError, Call};
-use crate::http::response::{self, Response};
-use crate::notes::exclusions;
+use crate::error::AdminError;
+use crate::tenant_records::{QuotaRisk, check_quota};
 
 /// Body of PATCH. An absent field stays as it is; null clears it or lifts a limit.
 #[derive(Default, Deserialize, ToSchema)]
@@ -75,7 +75,7 @@ pub async fn patch(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response, 
         && let Err(risk) = check_quota(&call.app.forward, id, quota).await
     {
         action = Err(match risk {
-            QuotaRisk::Unknown => ApiError::HistoryUnknown,
+            QuotaRisk::Unknown => AdminError::HistoryUnknown.into(),
             QuotaRisk::Drops { bytes } => ApiError::NotNow {
                 reason: format!(
                     "this quota has no room for {} of earlier versions, which the next write of \

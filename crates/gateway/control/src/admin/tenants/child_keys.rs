@@ -9,19 +9,16 @@ use ranch_proto::schema::meta_refusal::{Code, HourlyLimit};
 use ranch_proto::schema::{
     KeyRecord, MetaStatus, Parent, RevokeDescendant, meta_command::Action, record::Entity,
 };
+use ranch_router::toolkit::body::{self, BodyLimit};
+use ranch_router::toolkit::describe::{Description, IDEMPOTENCY_KEY, json};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{
+    ApiError, Call, Caller, ForwardError, Incoming, auth, authors, call_accounting, confirmations,
+    date, key_commands, retry_key, scope,
+};
 
 use super::{input, keys};
-use crate::describe::{Description, IDEMPOTENCY_KEY, json};
-use crate::forwarding::accounting::{call_accounting, key_commands};
-use crate::forwarding::auth::scope;
-use crate::forwarding::auth::{self, Caller, confirmations};
-use crate::forwarding::request::body::{self, BodyLimit};
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::front::admin::change::{Change, change_directory, retry_key};
-use crate::http::body::Incoming;
-use crate::http::date;
-use crate::http::response::{self, Response};
-use crate::notes::authors;
+use crate::admin::change::{Change, change_directory};
 
 /// Maximum size of a request for a key, in bytes.
 const BODY_BYTES_MAX: u64 = 8 << 10;

@@ -4,11 +4,10 @@ use ranch_api::MB;
 use ranch_proto::history_retention::{HISTORY_S_DEFAULT, HISTORY_S_MAX};
 use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::tenant_load::WEIGHT_MAX;
+use ranch_router::toolkit::{ApiError, SearchError};
 use ranch_search::Language;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
-
-use crate::forwarding::ApiError;
 
 /// Parses a JSON body. An empty one is an object without fields.
 pub(crate) fn json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
@@ -105,7 +104,7 @@ pub(super) fn history_s(seconds: Option<u64>) -> Result<Option<u64>, ApiError> {
 pub(super) fn language(name: Option<&str>) -> Result<String, ApiError> {
     let language = name.map(Language::parse).transpose();
     let language = language
-        .map_err(|error| ApiError::BadSearch { field: "language", reason: error.to_string() })?;
+        .map_err(|error| SearchError::BadSearch { field: "language", reason: error.to_string() })?;
     let language = language.filter(|language| *language != Language::default());
     Ok(language.map_or("", Language::name).to_owned())
 }

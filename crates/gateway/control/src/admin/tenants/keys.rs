@@ -14,16 +14,15 @@ use ranch_proto::Directory;
 use ranch_proto::api_key::{self, CHOSEN_KEY_MIN, Secret};
 use ranch_proto::ended_keys::KeySource;
 use ranch_proto::schema::{KeyRecord, RemoveKey, ReplaceKey, Role, meta_command::Action, record};
+use ranch_router::toolkit::describe::{
+    Description, FLAG, Parameter, STRING, argument, json, query,
+};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, ForwardError, authors, date, key_record, scope};
 
 use super::{TENANT_ID, input, propose, record_of};
-use crate::describe::{Description, FLAG, Parameter, STRING, argument, json, query};
-use crate::forwarding::auth::scope;
-use crate::forwarding::tenant_records::key_record;
-use crate::forwarding::{ApiError, Call, ForwardError};
-use crate::front::admin::change::{Change, change_directory};
-use crate::http::date;
-use crate::http::response::{self, Response};
-use crate::notes::authors;
+use crate::admin::change::{Change, change_directory};
+use crate::error::AdminError;
 
 /// Maximum length of a label, in characters.
 const LABEL_MAX: usize = 100;
@@ -125,9 +124,12 @@ pub(crate) fn unrevoked(call: &Call<'_>, tenant: &str) -> Vec<Key> {
 /// Revokes a key permanently.
 pub async fn revoke(call: &Call<'_>, tenant: &str, key_id: &str) -> Result<Response, ApiError> {
     // An empty id would select the admin keys.
-    let removed =
-        if tenant.is_empty() { Err(ApiError::NoKey) } else { remove(call, tenant, key_id).await };
-    if removed == Err(ApiError::NoKey) {
+    let removed = if tenant.is_empty() {
+        Err(AdminError::NoKey.into())
+    } else {
+        remove(call, tenant, key_id).await
+    };
+    if removed.as_ref().is_err_and(|error| matches!(error.part(), Some(AdminError::NoKey))) {
         // The meta group does not say whether the key or the tenant is missing.
         call.app.catch_up().await?;
         call.app.tenant(tenant)?;
@@ -154,8 +156,8 @@ pub(crate) async fn remove(
     key_id: &str,
 ) -> Result<Vec<String>, ApiError> {
     let (audit_name, missing) = match owner {
-        "" => ("revoke admin key", ApiError::NoAdminKey),
-        _ => ("revoke key", ApiError::NoKey),
+        "" => ("revoke admin key", AdminError::NoAdminKey),
+        _ => ("revoke key", AdminError::NoKey),
     };
     let (tenant, key_id) = (owner.to_owned(), key_id.to_owned());
     let action = match call.query.get("successor").map(str::to_owned) {
@@ -171,9 +173,11 @@ pub(crate) async fn remove(
     let descendants = result.descendants.clone();
     match record_of(result, owner) {
         Ok(_) => Ok(descendants),
-        Err(ApiError::NoTenant { .. }) => Err(missing),
-        Err(ApiError::Exists { reason }) => Err(ApiError::NotNow { reason }),
-        Err(error) => Err(error),
+        Err(ApiError::NoTenant { .. }) => Err(missing.into()),
+        Err(error) => match error.part() {
+            Some(AdminError::Exists { reason }) => Err(ApiError::NotNow { reason: reason.clone() }),
+            _ => Err(error),
+        },
     }
 }
 
@@ -252,7 +256,7 @@ pub(super) fn check_return(
 ) -> Result<(), ApiError> {
     let directory = call.app.directory().read();
     let hashes = directory.hashes_of(secret.expose());
-    directory.check_return(&hashes, source).map_err(|_| ApiError::KeyEnded)
+    directory.check_return(&hashes, source).map_err(|_| AdminError::KeyEnded.into())
 }
 
 /// The record of a new key. Fails if the key is in use.
@@ -265,7 +269,7 @@ pub(super) fn new_key(
     let directory = call.app.directory().read();
     let hash = directory.hash_key(secret.expose()).ok_or(ForwardError::Unavailable)?;
     if directory.has_key(&hash) {
-        return Err(ApiError::KeyTaken);
+        return Err(AdminError::KeyTaken.into());
     }
     Ok(key_record(hash, tenant, role))
 }

@@ -4,9 +4,8 @@
 use ranch_api::admin::{TenantCount, TenantShard};
 use ranch_proto::Directory;
 use ranch_proto::schema::TenantRecord;
-
-use crate::describe::{NUMBER, Parameter, STRING, query};
-use crate::forwarding::{ApiError, Call};
+use ranch_router::toolkit::describe::{NUMBER, Parameter, STRING, query};
+use ranch_router::toolkit::{ApiError, Call};
 
 /// Maximum number of tenants on a page.
 pub(super) const LIMIT_MAX: usize = 1_000;

@@ -9,11 +9,10 @@ use http::StatusCode;
 use ranch_api::admin::{LoadResponse, TenantRates};
 use ranch_proto::Directory;
 use ranch_proto::schema::{LoadCounters, TenantLoads};
-
-use crate::describe::{Description, Parameter, json, query};
-use crate::forwarding::accounting::tenant_loads::{LoadSample, sample};
-use crate::forwarding::{ApiError, Call};
-use crate::http::response::{self, Response};
+use ranch_router::toolkit::describe::{Description, Parameter, json, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::tenant_loads::{LoadSample, sample};
+use ranch_router::toolkit::{ApiError, Call};
 
 const SECONDS_DEFAULT: u64 = 2;
 /// Maximum interval, well below the timeouts of clients and proxies.

@@ -2,11 +2,11 @@
 
 use http::StatusCode;
 use ranch_proto::schema::{ClearLoss, meta_command::Action};
+use ranch_router::toolkit::describe::{Description, Parameter, json, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call};
 
 use super::{TENANT_ID, propose_for_tenant, show};
-use crate::describe::{Description, Parameter, json, query};
-use crate::forwarding::{ApiError, Call};
-use crate::http::response::{self, Response};
 
 /// Clears the mark that `recovered_ms` names, or else the one that this router knows.
 pub async fn clear(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {

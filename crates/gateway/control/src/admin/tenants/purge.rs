@@ -15,11 +15,10 @@ use ranch_proto::schema::{
     MetaCommand, MetaStatus, PatchTenant, TenantRecord, meta_command::Action,
 };
 use ranch_proto::{Directory, RequestId};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, App, Call, ForwardError, confirmations};
 
 use super::{State, TenantStatus, change, propose_for_tenant};
-use crate::forwarding::auth::confirmations;
-use crate::forwarding::{ApiError, App, Call, ForwardError};
-use crate::http::response::{self, Response};
 
 /// Time after which no router accepts the writes of a tenant that was disabled (R16).
 const DISABLING: Duration = Duration::from_secs(1);

@@ -22,15 +22,16 @@ use ranch_proto::schema::{
 };
 use ranch_proto::stage::COMMAND_BYTES_MAX;
 use ranch_proto::versions::Feature;
+use ranch_router::toolkit::describe::{
+    BINARY_BODY, Description, FLAG, Parameter, json, query, reply,
+};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, TenantLocation, date};
 
 use super::list::{PAGING, Page};
 use super::{TENANT_ID, input, keys, propose, propose_for_tenant, status};
-use crate::describe::{BINARY_BODY, Description, FLAG, Parameter, json, query, reply};
-use crate::forwarding::forward::TenantLocation;
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::change::{Change, change_directory};
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::admin::change::{Change, change_directory};
+use crate::error::AdminError;
 
 /// Minimum revision of a restored tenant, whatever the clock says: the year 2001 in microseconds.
 const UNUSED_REVISION_MIN: u64 = 1_000_000_000_000_000;
@@ -243,9 +244,9 @@ pub async fn finish(call: &Call<'_>, id: &str, body: &Bytes) -> Result<Response,
 async fn add_key(call: &Call<'_>, id: &str, is_needed: bool) -> Result<Option<String>, ApiError> {
     let mut secret = keys::secret(None)?;
     let key = keys::new_key(call, id, &secret, Role::ReadWrite)?;
-    let action = is_needed.then_some(Action::AddKey(key)).ok_or(ApiError::NoKey);
+    let action = is_needed.then_some(Action::AddKey(key)).ok_or_else(|| AdminError::NoKey.into());
     match propose(call, Change::with_secret(action, &mut secret), "add key", id).await {
-        Err(ApiError::NoKey) => Ok(None),
+        Err(error) if matches!(error.part(), Some(AdminError::NoKey)) => Ok(None),
         added => added.map(|_| Some(secret.expose().to_owned())),
     }
 }

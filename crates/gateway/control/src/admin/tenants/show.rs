@@ -10,19 +10,16 @@ use ranch_api::keys::ScopeRule;
 use ranch_proto::directory::{Directory, SharedDirectory};
 use ranch_proto::key_limit::KeyLimit;
 use ranch_proto::schema::TenantRecord;
+use ranch_router::toolkit::describe::{Description, json};
+use ranch_router::toolkit::response::{self, BodyError, JSON, Pieces, Response};
+use ranch_router::toolkit::{ApiError, Call, REVISION, date, scope};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::input::mb;
 use super::list::{LIMIT_MAX, PAGING, Page};
 use super::{TENANT_ID, TenantStatus, status};
-use crate::describe::{Description, json};
-use crate::forwarding::auth::scope;
-use crate::forwarding::tenant_records::data_dir;
-use crate::forwarding::{ApiError, Call};
-use crate::http::date;
-use crate::http::response::{self, BodyError, JSON, Pieces, Response};
-use crate::notes::scrolls::REVISION;
+use crate::tenant_records::data_dir;
 
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]

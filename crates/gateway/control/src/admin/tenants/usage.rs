@@ -11,14 +11,13 @@ use ranch_platform::shares::Owner;
 use ranch_proto::calls::DAY_MS;
 use ranch_proto::schema::{TenantRecord, Usage};
 use ranch_proto::{Directory, GroupId};
+use ranch_router::toolkit::describe::{self, Description, json, query};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, App, Call, date};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::describe::{self, Description, json, query};
-use crate::forwarding::{ApiError, App, Call};
-use crate::front::admin::metrics;
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::admin::metrics;
 
 const LIMIT_DEFAULT: u64 = 50;
 const LIMIT_MAX: u64 = 200;

@@ -8,13 +8,10 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::BytesMut;
 use ranch_proto::schema::Scroll;
 use ranch_proto::sizes::parts_of;
+use ranch_router::toolkit::{ForwardError, Output, Source, expiry, pages};
 use serde_json::Value;
 
 use super::writer::Writer;
-use crate::forwarding::ForwardError;
-use crate::forwarding::response::output::Output;
-use crate::notes::source::Source;
-use crate::notes::{expiry, pages};
 
 const END: &str = "}\n";
 

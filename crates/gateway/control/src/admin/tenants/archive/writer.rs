@@ -3,9 +3,9 @@
 use async_fn_stream::TryStreamEmitter;
 use bytes::Bytes;
 use ranch_proto::schema::TenantRecord;
+use ranch_router::toolkit::ForwardError;
 
 use super::tar;
-use crate::forwarding::ForwardError;
 
 /// Bytes that are collected before they are sent.
 const PIECE_BYTES: usize = 64 << 10;

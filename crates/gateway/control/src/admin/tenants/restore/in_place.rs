@@ -8,12 +8,11 @@ use ranch_proto::hex;
 use ranch_proto::schema::{
     InPlaceRestore, PatchTenant, TenantRecord, meta_command::Action, patch_tenant::Field,
 };
+use ranch_router::toolkit::describe::{Description, Parameter, Reply, STRING, query, reply};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{ApiError, Call, date};
 
-use crate::describe::{Description, Parameter, Reply, STRING, query, reply};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::{TENANT_ID, propose_for_tenant};
-use crate::http::date;
-use crate::http::response::{self, Response};
+use crate::admin::tenants::{TENANT_ID, propose_for_tenant};
 
 pub async fn record(call: &Call<'_>, id: &str) -> Result<Response, ApiError> {
     const NOT_ONE: ApiError =

@@ -10,14 +10,16 @@ use ranch_proto::schema::{
     AddParts, BackupScroll, ByteRange, Op, OpStatus, Part, TenantRecord, UploadedContents,
 };
 use ranch_proto::sizes::INLINE_MAX;
+use ranch_router::toolkit::describe::{
+    BINARY_BODY, Description, NUMBER, Parameter, STRING, query, reply,
+};
+use ranch_router::toolkit::response::{self, Response};
+use ranch_router::toolkit::{
+    ApiError, Call, ForwardError, TenantLocation, UploadId, take_group, text_of_upload,
+};
 
 use super::{op_of, restoring};
-use crate::describe::{BINARY_BODY, Description, NUMBER, Parameter, STRING, query, reply};
-use crate::forwarding::cutting::take_group;
-use crate::forwarding::forward::{ForwardError, TenantLocation, UploadId, text_of_upload};
-use crate::forwarding::{ApiError, Call};
-use crate::front::admin::tenants::TENANT_ID;
-use crate::http::response::{self, Response};
+use crate::admin::tenants::TENANT_ID;
 
 /// Adds the contents of a slice to an upload. A repeated request adds only what is missing.
 pub async fn add(call: &Call<'_>, id: &str, slice: Bytes) -> Result<Response, ApiError> {
