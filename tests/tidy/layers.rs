@@ -1,13 +1,14 @@
-//! Keeps the dependencies between crates pointing down. `ARCHITECTURE.md` explains the layers.
+//! Keeps the dependencies between crates, and the files that they include, pointing down.
+//! `ARCHITECTURE.md` explains the layers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
 
 use crate::assert_none;
-use crate::sources::root;
+use crate::sources::{Source, files, root};
 
 /// The layers from the bottom up, each with the folders of its crates.
 const LAYERS: [(&str, &[&str]); 7] = [
@@ -45,6 +46,16 @@ const RESTRICTED: [(&str, &[&str]); 3] = [
     ("saphyr-parser", &["front-matter"]),
     ("rocksdb", &["disk", "store", "raft"]),
     ("openraft", &["raft", "groups", "node", "sim"]),
+];
+
+/// The ways in which a source file can name another file for the compiler.
+const INCLUDES: [&str; 4] = ["include_str!(", "include_bytes!(", "include!(", "#[path"];
+/// Files that a lower layer may include. The explorer links to them, because an npm package cannot
+/// contain links.
+const SHARED_SCRIPTS: [&str; 3] = [
+    "clients/typescript/src/parts.js",
+    "clients/typescript/src/sha256.js",
+    "clients/typescript/src/xxh3.js",
 ];
 
 /// A crate of the workspace. Names lack the prefix `ranch-`.
@@ -85,6 +96,36 @@ fn layer_of(folder: &Path) -> usize {
     found.unwrap_or_else(|| panic!("{} is in no layer", folder.display()))
 }
 
+/// The layer of a file. Files outside the layers' folders belong to the package at the root.
+fn layer_of_file(file: &Path) -> usize {
+    let is_in = |folders: &[&str]| folders.iter().any(|it| file.starts_with(it));
+    let found = LAYERS.iter().position(|(_, folders)| is_in(folders));
+    found.unwrap_or_else(|| layer_of(Path::new("")))
+}
+
+/// The relative paths that `code` includes, without generated files. Of a concatenated path, this
+/// is the first piece, which must name a folder.
+fn included_paths(code: &str) -> Vec<&str> {
+    let arguments = INCLUDES.iter().flat_map(|include| code.split(include).skip(1));
+    let paths = arguments.filter_map(|argument| {
+        let argument = argument.trim_start_matches([' ', '=', '\n']);
+        let argument = argument.trim_start_matches("concat!(").trim_start();
+        let is_generated = argument.starts_with(r#"env!("OUT_DIR")"#);
+        (!is_generated).then(|| argument.split('"').nth(1).unwrap_or_default())
+    });
+    paths.collect()
+}
+
+/// The file at `path`, or the entries of the folder there, with symbolic links resolved.
+fn resolve(path: &Path) -> Vec<PathBuf> {
+    let found = match std::fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| entry.unwrap().path()).collect(),
+        Err(_) => vec![path.to_owned()],
+    };
+    let real = |it: &PathBuf| it.canonicalize().unwrap_or_else(|_| panic!("no {}", it.display()));
+    found.iter().map(real).collect()
+}
+
 /// The workspace's crates that are compiled into the crate `name`.
 fn reachable<'a>(packages: &'a BTreeMap<String, Package>, name: &str) -> BTreeSet<&'a str> {
     let ours = packages[name].dependencies.iter().filter(|it| packages.contains_key(*it));
@@ -106,6 +147,43 @@ fn dependencies_point_down() {
         }
     }
     assert_none(&faults);
+}
+
+/// Tests are exempt, because they share examples across crates and languages.
+#[test]
+fn included_files_come_from_no_higher_layer() {
+    let (root, mut faults) = (root().canonicalize().unwrap(), Vec::new());
+    for Source { path, text } in files(&["rs"]) {
+        if path.split('/').any(|name| name == "tests" || name == "tests.rs") {
+            continue;
+        }
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let (own, folder) = (layer_of_file(Path::new(&path)), root.join(&path).with_file_name(""));
+        for file in included_paths(code).into_iter().flat_map(|it| resolve(&folder.join(it))) {
+            let file = file.strip_prefix(&root).unwrap();
+            let layer = layer_of_file(file);
+            if layer > own && !SHARED_SCRIPTS.iter().any(|it| file == Path::new(it)) {
+                let (low, high, file) = (LAYERS[own].0, LAYERS[layer].0, file.display());
+                faults.push(format!("{path} ({low}) must not include {file} ({high})"));
+            }
+        }
+    }
+    assert_none(&faults);
+}
+
+#[test]
+fn every_way_to_include_a_file_is_seen() {
+    let code = r#"
+        const A: &str = include_str!("../a.json");
+        const B: &[u8] = include_bytes!(concat!("../b/", $name));
+        include!(
+            "c.rs"
+        );
+        include!(concat!(env!("OUT_DIR"), "/generated.rs"));
+        #[path = "../d.rs"]
+        mod d;
+    "#;
+    assert_eq!(included_paths(code), ["../a.json", "../b/", "c.rs", "../d.rs"]);
 }
 
 #[test]

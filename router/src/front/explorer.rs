@@ -3,7 +3,8 @@
 //!
 //! The files in `router/explorer/` are JavaScript modules without a build step. `main.js` chooses
 //! the view, and `tests/explorer/` has the types and tests. `parts.js`, `sha256.js` and `xxh3.js`
-//! are symbolic links to the TypeScript client's sources. The page keeps these rules:
+//! are symbolic links to the TypeScript client's sources, and the JSON files link to the crate
+//! `ranch-api`. The page keeps these rules:
 //!
 //! - Text from the server becomes text nodes, never markup (`dom.js`).
 //! - A stored file never runs in the page's origin (`media.js`).

@@ -1,8 +1,9 @@
-//! The names and mistakes that the rules for uploads know. They are in a file of the explorer,
-//! which applies them in the browser. An expression must mean the same in Rust and in JavaScript.
+//! The names and mistakes that the rules for uploads know. The explorer applies the same table
+//! in the browser, so an expression must mean the same in Rust and in JavaScript.
 
 use std::sync::LazyLock;
 
+use ranch_api::secrets::NAME_TABLE_JSON;
 use regex_automata::meta::Regex;
 use serde::Deserialize;
 
@@ -23,9 +24,8 @@ pub struct NameTable {
 }
 
 #[expect(clippy::expect_used, reason = "the table is a constant, and the tests use it")]
-pub static TABLE: LazyLock<NameTable> = LazyLock::new(|| {
-    serde_json::from_str(include_str!("../../../../router/explorer/typos.json")).expect("valid")
-});
+pub static TABLE: LazyLock<NameTable> =
+    LazyLock::new(|| serde_json::from_str(NAME_TABLE_JSON).expect("the table is valid"));
 
 #[expect(clippy::expect_used, reason = "the table is a constant, and the tests use it")]
 pub fn compile(flags: &str, expression: &str) -> Regex {

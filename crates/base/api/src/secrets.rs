@@ -1,7 +1,7 @@
 //! Recognizes Ranch's data, and credentials of Ranch and other services. No command uploads them
 //! (R20).
 //!
-//! The rules are regular expressions in `router/explorer/secrets.json`. The explorer applies the
+//! The rules are regular expressions in `secrets.json` beside this file. The explorer applies the
 //! same file in the browser, so a pattern must mean the same in Rust and in JavaScript.
 //!
 //! Patterns match bytes. Characters outside ASCII stand for their UTF-8 and UTF-16, and must not be
@@ -25,7 +25,10 @@ use regex_automata::util::syntax;
 use serde::Deserialize;
 
 /// The source of the rules.
-pub const RULES_JSON: &str = include_str!("../../../../router/explorer/secrets.json");
+pub const RULES_JSON: &str = include_str!("secrets.json");
+/// The names of secret and temporary files, and common mistakes in ignore files. The sync and the
+/// explorer both apply this table.
+pub const NAME_TABLE_JSON: &str = include_str!("typos.json");
 
 /// Precedes each PEM key that Ranch generates, so that the rules can tell it from other keys. Its
 /// length is a multiple of three, because older clients look for the rest in Base64.
