@@ -125,8 +125,9 @@ section! {
     RouterConfig {
         /// Address of the stand-alone router, `host:port`.
         listen: String = "127.0.0.1:1337".to_owned(),
-        /// Certificate chain for HTTPS (PEM), also for embedded routers. Without it, routers serve
-        /// plain HTTP.
+        /// Certificate chain for HTTPS (PEM), also for embedded routers. Without it, routers issue
+        /// their own certificate if the cluster uses machine keys, a listener is not on loopback,
+        /// and `allow_plaintext` is off. Otherwise they serve plain HTTP.
         tls_cert: Option<PathBuf> = None,
         /// Private key of `tls_cert` (PEM).
         tls_key: Option<PathBuf> = None,
