@@ -11,7 +11,7 @@ mod reading;
 
 use std::sync::Arc;
 
-use codec::ShardCodec;
+pub(crate) use codec::ShardCodec;
 use ranch_proto::schema::{CommandResult, GroupStatus};
 use ranch_proto::versions::ClusterVersion;
 use ranch_proto::{Command, CommandKind, ReplicaId, ShardError};

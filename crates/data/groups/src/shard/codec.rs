@@ -13,7 +13,7 @@ use ranch_store::{ApplyResult, ShardExpiry, dedup_id};
 use crate::admission::work;
 use crate::entry_codec::EntryCodec;
 
-pub(super) struct ShardCodec(pub(super) ShardExpiry);
+pub(crate) struct ShardCodec(pub(super) ShardExpiry);
 
 impl EntryCodec for ShardCodec {
     type Command = Command;
