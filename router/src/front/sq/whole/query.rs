@@ -110,7 +110,7 @@ fn set(text: &str) -> Result<Vec<Coordinate>, ApiError> {
         named += usize::from(!coordinate.is_numeric());
         if named > NAMED_MAX || set.len() == SET_MAX {
             let limit = if named > NAMED_MAX { NAMED_MAX } else { SET_MAX };
-            return Err(SqError::ListTooLong { limit }.into());
+            return Err(SqError::ListTooLong { limit });
         }
         set.push(coordinate);
         Ok(())
