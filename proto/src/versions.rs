@@ -44,6 +44,7 @@ pub const FIXES: &[(u32, &str)] = &[
     (Feature::EndedKeys.since(), "refusing the keys of purged tenants in every file and import"),
     (Feature::DiskRefusals.since(), "deleting a large folder with its history on a full disk"),
     (Feature::SeparateTexts.since(), "sparing a scroll's last text when its replacement is erased"),
+    (Feature::ErasedStaging.since(), "erasing the texts of a large batch that has timed out"),
 ];
 
 /// A feature that requires a minimum cluster version.
@@ -64,6 +65,8 @@ pub enum Feature {
     HungDisks,
     /// A folder's erasure lists the copied versions once, and reads few addresses ahead.
     LinearErasures,
+    /// The parts of a staged command that is never committed are erased from the files.
+    ErasedStaging,
     /// A shard's command can be one of the kinds in the message `GeneratedKind`.
     GeneratedKinds,
 
@@ -186,6 +189,7 @@ impl Feature {
             Self::KeyLimits
             | Self::HungDisks
             | Self::LinearErasures
+            | Self::ErasedStaging
             | Self::GeneratedKinds
             | Self::WriteExceptions
             | Self::EndedKeys

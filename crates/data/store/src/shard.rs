@@ -632,9 +632,9 @@ impl Machine for ShardMachine {
             .map_err(|source| StateError::MalformedEntry { index, source })?;
         check_entry(index, entry.version)?;
         batch.track_keys(&self.store, self.group);
-        self.staging.begin_entry(index);
         self.vectors.begin_entry();
         let (format, stamp_ms) = (self.begin_format(&entry, batch)?, entry.stamp_ms);
+        self.staging.begin_entry(index, format);
         self.executor.begin_entry(format);
         let now = self.clock.advance(stamp_ms, format);
         let has_time = self.clock.advance_timer(entry.clock);

@@ -139,6 +139,11 @@ impl Format {
         self.has(Feature::LinearErasures)
     }
 
+    /// Whether the parts of an abandoned staged command are marked for erasure.
+    pub(crate) const fn erases_staging(self) -> bool {
+        self.has(Feature::ErasedStaging)
+    }
+
     /// Whether a version that a move or a restore replaces keeps its own text.
     pub(crate) const fn separates_texts(self) -> bool {
         self.has(Feature::SeparateTexts)

@@ -28,6 +28,7 @@ use crate::db::apply::component::Component;
 use crate::db::store::StateStore;
 use crate::db::write::batch::ApplyBatch;
 use crate::error::StateError;
+use crate::format::Format;
 use crate::keys::{self, Kind};
 use crate::value::TextRows;
 
@@ -77,6 +78,7 @@ pub(crate) struct Staging {
     next_number: u64,
     /// The part of `next_number` that is specific to the current tenant.
     number_offset: u64,
+    erases_abandoned: bool,
 }
 
 impl Staging {
@@ -89,11 +91,13 @@ impl Staging {
             pending: HashMap::new(),
             next_number: 0,
             number_offset: 0,
+            erases_abandoned: false,
         })
     }
 
     /// Begins the entry with this index, which must have fewer than 2^16 parts.
-    pub(super) fn begin_entry(&mut self, index: u64) {
+    pub(super) fn begin_entry(&mut self, index: u64, format: Format) {
+        self.erases_abandoned = format.erases_staging();
         (self.next_number, self.number_offset) = (first_text_number(index), 0);
     }
 
@@ -270,14 +274,23 @@ impl Staging {
         let found =
             self.commands.iter().filter(|(id, it)| id.0 == tenant && it.is_abandoned(age_ms));
         for id in found.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.delete(&id, batch);
+            self.abandon(&id, batch);
         }
     }
 
     fn delete_if(&mut self, condition: impl Fn(&StagedCommand) -> bool, batch: &mut ApplyBatch) {
         let found = self.commands.iter().filter(|(_, staged)| condition(staged));
         for id in found.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.delete(&id, batch);
+            self.abandon(&id, batch);
+        }
+    }
+
+    /// Deletes a command that was never committed. Its texts must also leave the files, because an
+    /// erasure may have passed while its parts were still needed.
+    fn abandon(&mut self, id: &StagedId, batch: &mut ApplyBatch) {
+        self.delete(id, batch);
+        if self.erases_abandoned {
+            batch.mark_for_erasure(keys::tenant_bounds(Kind::Staged, self.group, &id.0));
         }
     }
 

@@ -202,7 +202,10 @@ fn the_parts_of_an_abandoned_command_are_dropped() {
     assert_eq!(leader.replica.reader().cleanup_commands(leader.now_ms + 40_000).unwrap(), []);
     leader.now_ms += 60_000;
     for cleanup in leader.replica.reader().cleanup_commands(leader.now_ms).unwrap() {
+        assert!(leader.replica.store().pending_erasure().unwrap().is_none());
         leader.propose(&cleanup);
     }
+    let erasure = leader.replica.store().pending_erasure().unwrap();
+    assert!(erasure.is_some(), "the parts may have texts that were erased meanwhile");
     leader.assert_clean_and_replicated();
 }

@@ -232,8 +232,9 @@ fn uncommitted_commands_expire() {
         replica.rows().pairs - rows - BARE
     };
     assert_eq!(quiet(&mut replica, 1_000 + STAGED_MS), 4);
-    assert_eq!(quiet(&mut replica, 1_001 + STAGED_MS), 2);
-    assert_eq!(quiet(&mut replica, 2_001 + STAGED_MS), 0);
+    // From now on, one row records the tenant's last mark for erasure.
+    assert_eq!(quiet(&mut replica, 1_001 + STAGED_MS), 1 + 2);
+    assert_eq!(quiet(&mut replica, 2_001 + STAGED_MS), 1);
 }
 
 #[test]
