@@ -183,8 +183,8 @@ impl<S: Shards> Forward<S> {
             }
             return Box::pin(self.staged(location, command)).await;
         }
-        if staged::is_slow_to_decode(&command) {
-            return Box::pin(self.staged(location, command)).await;
+        if self.is_worth_staging(&command, bytes) {
+            return Box::pin(self.staged_if_possible(location, command)).await;
         }
         command.retry.sent_after = Some(self.sent_after(location.shard).await);
         let body = request::Body::Command(command);

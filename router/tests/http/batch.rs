@@ -4,7 +4,7 @@ use http::Method;
 use ranch_router::Options;
 use serde_json::{Value, json};
 
-use crate::support::{Client, Fault, READER, Router, TINY, WILL};
+use crate::support::{Client, Fault, READER, Router, TINY, Trigger, WILL};
 
 const A: &str = "1.1.1/1.1.1/1.1.1";
 const B: &str = "1.1.1/1.1.1/1.1.2";
@@ -70,6 +70,30 @@ async fn many_writes_are_staged_and_many_deletions_are_not() {
         assert_eq!((status, &answer["results"][1_099]["status"]), (200, &json!(200)));
         assert_eq!(router.shards.take_calls().len(), calls);
     }
+}
+
+#[tokio::test]
+async fn many_writes_are_sent_whole_if_the_shard_loses_their_part() {
+    let (router, client) = Router::with_client(WILL).await;
+    router.learn_leaders().await;
+    router.shards.fail_at(Trigger::Commit, &[Fault::ForgetUpload]);
+    let op = |n: usize| json!({"op": "write", "c": format!("notes/{n}"), "text": "."});
+    let ops: Vec<_> = (0..1_100).map(op).collect();
+    let (status, answer) = batch(&client, &json!({"ops": ops})).await;
+    assert_eq!((status, &answer["results"][1_099]["revision"]), (200, &json!(1_100)));
+    assert_eq!(router.shards.take_calls().len(), 3);
+}
+
+/// A repeated commit could not report the lifetimes.
+#[tokio::test]
+async fn many_writes_that_expire_are_not_staged() {
+    let (router, client) = Router::with_client(WILL).await;
+    router.learn_leaders().await;
+    let op = |n: usize| json!({"op": "write", "c": format!("notes/{n}"), "text": ".", "ttl_s": 60});
+    let (status, answer) =
+        batch(&client, &json!({"ops": Vec::from_iter((0..1_100).map(op))})).await;
+    assert_eq!((status, &answer["results"][1_099]["ttl_s"]), (200, &json!(60)));
+    assert_eq!(router.shards.take_calls().len(), 1);
 }
 
 #[tokio::test]

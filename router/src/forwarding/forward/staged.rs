@@ -16,9 +16,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message as _;
 use ranch_platform::host;
-use ranch_proto::schema::{CommandResult, Op, OpStatus, Trial, reply, request};
+use ranch_proto::schema::{CommandResult, Op, OpStatus, Trial, op, reply, request};
 use ranch_proto::stage::{CommandParts, STAGE_PIECE_BYTES, STAGED_BYTES_MAX};
-use ranch_proto::{Command, RequestId, Shards};
+use ranch_proto::versions::Feature;
+use ranch_proto::{Command, CommandKind, RequestId, Shards};
 
 use super::{Forward, ForwardError, RequestKind, TenantLocation, invalid_reply, jittered};
 
@@ -48,9 +49,7 @@ impl<S: Shards> Forward<S> {
         if let Some(refusal) = self.try_out(location, &command).await? {
             return Ok(refusal);
         }
-        let author = command.author.clone();
-        // With the key, the commit takes its place in the order of attempts.
-        let idempotency = command.retry.idempotency.clone();
+        let header = command.with_kind(CommandKind::default());
         // Use another thread: encoding and hashing would block this worker.
         let cut = host::spawn_blocking(move || CommandParts::new(command)).await;
         let cut = cut.map_err(|_| ForwardError::Unavailable)?;
@@ -60,19 +59,68 @@ impl<S: Shards> Forward<S> {
         for _ in 0..ROUNDS {
             host::reached("a command is sent in parts");
             self.stage(location, &cut).await?;
-            let commit = cut.commit().with_idempotency(idempotency.clone());
-            let mut commit = Command { author: author.clone(), ..commit };
-            // Read the index only now, because staging takes a long time. That is safe, because the
-            // commits of earlier rounds were refused.
-            commit.retry.sent_after = Some(self.sent_after(location.shard).await);
             let until = Instant::now() + self.deadline;
-            let result = self.command_by(location, commit, RequestKind::Write, until).await?;
+            let result = self.commit(location, &cut, &header, until).await?;
             if !is(&result, OpStatus::OpNotStaged) {
                 return Ok(result);
             }
             tracing::debug!(shard = %location.shard, "staged parts were gone before their commit");
         }
         Err(ForwardError::Unavailable)
+    }
+
+    /// Whether a command of this size should be staged, although it fits into an entry.
+    pub(super) fn is_worth_staging(&self, command: &Command, bytes: usize) -> bool {
+        // Deletions do not count, because a full disk takes them, but no parts.
+        let texts = command.ops().iter().filter(|op| !op.text.is_empty()).count();
+        // The answer to a repeated commit has neither texts nor lifetimes.
+        let has_plain_result = |op: &Op| {
+            matches!(op.kind(), op::Kind::Write | op::Kind::Delete)
+                && op.ttl_ms.is_none()
+                && !op.keeps_expiry
+        };
+        texts > TEXTS_MAX
+            && bytes <= STAGE_PIECE_BYTES
+            && command.ops().iter().all(has_plain_result)
+            && self.shards.directory().read().allows(Feature::ErasedStaging)
+    }
+
+    /// Executes a command that fits into one part, within one request deadline. If the shard does
+    /// not keep the part, it gets the command itself.
+    pub(super) async fn staged_if_possible(
+        &self,
+        location: TenantLocation,
+        command: Command,
+    ) -> Result<CommandResult, ForwardError> {
+        let until = Instant::now() + self.deadline;
+        let cut = host::spawn_blocking(move || (CommandParts::new(command.clone()), command)).await;
+        let (cut, mut command) = cut.map_err(|_| ForwardError::Unavailable)?;
+        let stored = self.command_by(location, cut.part(0), RequestKind::Write, until).await;
+        if is(&stored.map_err(without_effect)?, OpStatus::OpOk) {
+            let result = self.commit(location, &cut, &command, until).await?;
+            if !is(&result, OpStatus::OpNotStaged) {
+                return Ok(result);
+            }
+        }
+        command.retry.sent_after = Some(self.sent_after(location.shard).await);
+        self.command_by(location, command, RequestKind::Write, until).await
+    }
+
+    /// Executes the staged parts, with the author and the idempotency key of `header`.
+    async fn commit(
+        &self,
+        location: TenantLocation,
+        cut: &CommandParts,
+        header: &Command,
+        until: Instant,
+    ) -> Result<CommandResult, ForwardError> {
+        // With the key, the commit takes its place in the order of attempts.
+        let commit = cut.commit().with_idempotency(header.retry.idempotency.clone());
+        let mut commit = Command { author: header.author.clone(), ..commit };
+        // Read the index only now, because staging takes a long time. That is safe, because any
+        // earlier commit was refused.
+        commit.retry.sent_after = Some(self.sent_after(location.shard).await);
+        self.command_by(location, commit, RequestKind::Write, until).await
     }
 
     /// The time until which a part of a command with this many bytes waits for room in its shard.
@@ -157,12 +205,6 @@ impl<S: Shards> Forward<S> {
             _ => Err(invalid_reply(location.shard)),
         }
     }
-}
-
-/// Whether a command should be staged although it fits into an entry. Only operations with texts
-/// count, because a full disk takes deletions but no parts.
-pub(super) fn is_slow_to_decode(command: &Command) -> bool {
-    command.ops().iter().filter(|op| !op.text.is_empty()).count() > TEXTS_MAX
 }
 
 /// The trial of a command; `None` if it is not worth its cost, which grows with the operations.
