@@ -76,14 +76,15 @@ fn an_impatient_write_does_not_queue_behind_the_patient_ones_of_its_tenant() {
     simulate(async |ranch| {
         let (tenant, leader) = ranch.first_tenant().await;
         let bulk = |is_patient| Request { is_patient, ..tenant.append(&"x".repeat(BULK_BYTES)) };
-        ranch.set_fsync_ms(100);
-        let patient = join_all((0..120).map(|_| ranch.call(bulk(true))));
+        ranch.set_fsync_ms(200);
+        let patient = join_all((0..56).map(|_| ranch.ask(leader, bulk(true))));
         let impatient = async {
             tokio::time::sleep(Duration::from_millis(50)).await;
             ranch.ask(leader, bulk(false)).await
         };
         let began = Instant::now();
-        let (_, answer) = tokio::join!(patient, impatient);
+        let (others, answer) = tokio::join!(patient, impatient);
+        assert!(others.iter().all(Result::is_ok), "{others:?}");
         assert!(began.elapsed() > BRIEFLY / 2, "the queue was too short");
         answer.expect("the write has a lane of its own");
     });
