@@ -34,7 +34,7 @@ struct Plan<'a> {
 impl<'a> Call<'a> {
     /// Changes all scrolls or none.
     pub(super) fn change_folder(&mut self, change: &FolderChange, is_dry_run: bool) -> Answer {
-        let (Plan { items, mut skipped, kept, forgets, carried, mut undone, missed }, cause) =
+        let (Plan { items, skipped, kept, forgets, carried, mut undone, missed }, cause) =
             match change {
                 FolderChange::Transfer(it) => {
                     (self.plan_transfer(it)?, Some(if it.is_move { "move" } else { "copy" }))
@@ -94,10 +94,10 @@ impl<'a> Call<'a> {
             };
             preview.push((Certainty::yes_or(items.len() <= PREVIEW_MAX, Certainty::Maybe), listed));
         }
-        let mut links = Shape::null();
+        let (mut links, mut skipped) = (Shape::null(), Shape::from(skipped));
         if let FolderChange::Transfer(Transfer { updates_links: true, phext, .. }) = change {
             links = self.update_links(phext, &items)?;
-            skipped = self.unreadable_notes(phext);
+            skipped = self.unreadable_notes(phext, &items);
         }
         let is_forbidden = self.effect.changes.iter().any(|it| !self.key.may_write(&it.place));
         self.refuse_if(is_forbidden, 403);

@@ -27,14 +27,28 @@ fn is_note(address: &Address) -> bool {
 }
 
 impl Call<'_> {
-    /// The number of notes that are stored as files, whose links a move does not update.
-    pub(super) fn unreadable_notes(&self, phext: Phext) -> u64 {
+    /// The number of notes that a move reports because they are stored as files, so that it cannot
+    /// update their links. It must report those that link to a moved scroll.
+    pub(super) fn unreadable_notes(
+        &self,
+        phext: Phext,
+        moves: &[(Place, Option<&Change>)],
+    ) -> Shape {
         let is_unreadable = |it: &&Change| {
             let extension = it.place.address.name().rsplit_once('.').map(|parts| parts.1);
             it.media_type().is_some() && it.size() > 0 && extension == Some("md")
         };
         let visible = |it: &&Change| it.place.phext == phext && self.key.may_read(&it.place);
-        self.tenant.scrolls().filter(visible).filter(is_unreadable).count() as u64
+        let notes = || self.tenant.scrolls().filter(visible).filter(is_unreadable);
+        let breaks = |note: &&Change| {
+            let text =
+                note.content.as_ref().map_or_default(|it| String::from_utf8_lossy(&it.bytes));
+            let mut links =
+                moves.iter().filter_map(|(_, source)| link_to(&(*source)?.place.address));
+            moves.iter().all(|(target, _)| *target != note.place)
+                && links.any(|link| text.contains(&link))
+        };
+        Shape::Between(notes().filter(breaks).count() as u64, notes().count() as u64)
     }
 
     /// Edits the notes of a phext after `moves`, which are pairs of target and source.
