@@ -2,7 +2,7 @@
 //! notifications.
 //!
 //! The crate `ranch-control` implements this interface with the [`toolkit`](crate::toolkit). The
-//! router does not depend on that crate, so whoever starts a router passes it the control plane.
+//! router does not depend on that crate, so the control plane is an argument of `serve`.
 
 use std::any::Any;
 use std::sync::Arc;

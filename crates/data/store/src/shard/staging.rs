@@ -4,8 +4,8 @@
 //! A staged command is identified by its tenant and request id. Its first part reserves the bytes
 //! of all parts, so concurrent commands cannot take each other's space. A command without new parts
 //! loses its reservation to others after seconds, and expires after minutes, by the shard's age.
-//! The state in memory always matches the commands' rows. The parts themselves are only in rows,
-//! except for those of the current batch.
+//! The state in memory always matches the commands' rows. A part stays in memory only until its
+//! write batch reaches the database.
 //!
 //! ```text
 //! command = 0x01 age_ms u64 length u64 parts u32 received u64[4]     big-endian, bit n: part n
